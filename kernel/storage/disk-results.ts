@@ -233,6 +233,8 @@ export type PreviousRunState = {
   readonly protectedPaths?: readonly VPath[];
   /** The file `services`, if there is one. */
   readonly services?: PersistedServices;
+  /** Set if a disk error has hidden whether there is one. */
+  readonly hasUnreadServices?: true;
   /** The directories that have voter state. Absent if there are none. */
   readonly voting?: readonly string[];
 } & Pick<DirectoryInventory, "problems" | "complete" | "checks">;

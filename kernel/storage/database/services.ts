@@ -22,12 +22,12 @@ export function* loadServices(
   db: Handle,
   tag: string,
   report: BackupReporter,
-): StorageRoutine<PersistedServices | null> {
+): StorageRoutine<PersistedServices | undefined> {
   const contents = yield* readBoundedFile(db, SERVICES_FILE, BYTES_MAX);
-  if (contents.kind === "missing") return null;
+  if (contents.kind === "missing") return undefined;
   const state = contents.kind === "bytes" ? decodeServices(contents.bytes) : null;
   if (state !== null) return state;
   const backup = yield* moveToBackup(db, SERVICES_FILE, tag);
   report(`the record of the services is unreadable: kept as ${backup}`, backup);
-  return null;
+  return undefined;
 }

@@ -112,7 +112,7 @@ export function* recoverDatabase(
       ...(voting.length === 0 ? {} : { voting }),
       ...lastRun,
       ...(protectedPaths.length === 0 ? {} : { protectedPaths }),
-      ...(services && { services }),
+      ...(services === null ? { hasUnreadServices: true } : services && { services }),
       problems: recovery.problems,
       complete: recovery.complete,
       ...checksOf(recovery),

@@ -16,7 +16,7 @@ import { Violation } from "../violation.ts";
 export function admission({ model }: CheckedRun): Invariant {
   /** The servers that have passed, and those with a foreign or partial disk, which may or may not count as new. */
   const standing = new Map<string, "passed" | "unknown">();
-  /** The paths whose hook has ended without a result. */
+  /** The paths whose hook has ended without a result, or as the hook of a repair. */
   const overtaken = new Set<string>();
   const lastProbeOf = perProcess(() => ({ ok: false }));
   const showsOf = perProcess(() => new Map<OpId, string>());
@@ -79,7 +79,8 @@ export function admission({ model }: CheckedRun): Invariant {
 
   return {
     onFact(fact) {
-      if (fact.kind === "after_overtaken") overtaken.add(locationKey(fact.host, fact.path));
+      if (fact.kind === "after_overtaken" || fact.kind === "repair_hook_ended")
+        overtaken.add(locationKey(fact.host, fact.path));
       if (fact.kind === "disk_replaced") standing.set(fact.host, "unknown");
       if (fact.kind === "started" && model.servers.has(fact.host)) forgetIfEmpty(fact.host);
     },
@@ -89,6 +90,9 @@ export function admission({ model }: CheckedRun): Invariant {
     },
     onStep(host, { event, effects }) {
       if (!hasHook(model.servers.get(host.name)?.hooks, "after")) return;
+      // A server that cannot read its record of the join must wait again.
+      const value = event.kind === "disk_done" && event.result.ok ? event.result.value : {};
+      if ("hasUnreadServices" in value && standing.has(host.name)) standing.set(host.name, "unknown");
       for (const effect of effects)
         if (effect.kind === "systemctl" && effect.command === "show")
           showsOf(host).set(effect.op, effect.unit);

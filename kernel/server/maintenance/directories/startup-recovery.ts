@@ -57,6 +57,7 @@ import { loadRetainedVersions } from "../../releases/history/retained-versions.t
 import { noteLoggedPaths } from "../../records/log-store.ts";
 import { scheduleRoundNow } from "../../../gossip/state.ts";
 import { restoreServices } from "../../state/releases/services.ts";
+import { beginJoin } from "../../replication/anti-entropy/join.ts";
 
 export function handleRecoveryResult(node: NodeState, result: DiskResult): void {
   if (node.runtime.phase !== "starting") return; // the server is shutting down
@@ -68,6 +69,7 @@ export function handleRecoveryResult(node: NodeState, result: DiskResult): void 
   for (const key of listed) markKeepListUsed(node.retention, key);
   inheritProtectedPaths(node.retention, result.value.protectedPaths ?? []);
   if (result.value.services !== undefined) restoreServices(node.services, result.value.services);
+  if (result.value.hasUnreadServices) beginJoin(node); // The file may have recorded one.
   const clock = checkClockAtStartup(node.retention.clock, ranUntil, node.now);
   if (clock !== null) setProblem(node, "clock", clock);
   reportScanProblems(node, { found: [], kept: [], problems, unread: [], complete, checks });

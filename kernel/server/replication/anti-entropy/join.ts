@@ -17,11 +17,15 @@ import { countStoredPaths } from "../../state/path-inventory.ts";
 
 /** Called when the server has scanned its disks, and whenever an empty server begins to catch up again. */
 export function beginJoinIfEmpty(node: NodeState): void {
-  const { services, config, presence, directories } = node;
+  const { services, presence, directories } = node;
   // A server whose trees are missing or unreadable has had data.
   services.isNew =
     countStoredPaths(node) === 0 && presence.restores.size === 0 && directories.states.size === 0;
-  if (services.join !== null || !services.isNew) return;
+  if (services.isNew) beginJoin(node);
+}
+
+export function beginJoin({ services, config }: NodeState): void {
+  if (services.join !== null) return;
   if (config.directories.every(({ key }) => settingsOf(config.settings, key).after === null)) return;
   services.join = { ended: new Set(), awaited: null };
   markServicesChanged(services);
