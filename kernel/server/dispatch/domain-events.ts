@@ -96,6 +96,7 @@ import {
   dropReplacedHooks,
 } from "../releases/hooks/cancellation.ts";
 import { beginServiceCheck } from "../releases/hooks/service-checks.ts";
+import { forgetReservation } from "../maintenance/space/space-reservations.ts";
 
 export type DomainEvent =
   | ChangeEvent
@@ -270,7 +271,7 @@ function dropDownloads(
 function dropDownload(node: NodeState, download: Download): void {
   const { path, pending } = download;
   endDownload(node.downloads, download);
-  node.space.reservations.delete(pending.stage); // The stage may be resumed on another device.
+  forgetReservation(node, download);
   if (isRescanning(node.directories, keyOf(path))) abortPendingUpload(node.catalog, path, pending.stage);
   endRecycling(node, download, false);
   endSubscriptions(node, download, false);

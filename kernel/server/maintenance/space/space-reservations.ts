@@ -152,6 +152,11 @@ export function updateReservation(
   if (purpose.kind === "ready" && result.ok) reservation.copies = NO_SPACE;
 }
 
+/** Ends the reservation of a download whose stage may be resumed on another device. It stays charged until the next measurement. */
+export function forgetReservation({ space }: NodeState, { pending }: Download): void {
+  space.reservations.delete(pending.stage);
+}
+
 function deductWritten(reservation: SpaceReservation, { index, slots, stored, early }: Download): void {
   if (index === null || slots === null || early !== null) return;
   const missing = { bytes: missingBytes(index, stored), inodes: missingFiles(index, stored) };
