@@ -105,8 +105,12 @@ const revokedKeysStayOut: Invariant = (observation) => {
   const revoked = knownRemovals(intent, run).flatMap(([item, { isFinal }]) =>
     isGrant(item) && isFinal ? keyOf(item) : [],
   );
+  // Once a user has restored a key, another file may name it too, so one run may do both.
+  const restored = grantsIn(checkout.tree.source).filter((each) => asksToRestore(intent, each, observation));
   const isUnasked = (grant: Item): boolean =>
-    revoked.includes(keyOf(grant)) && !asksToRestore(intent, grant, observation);
+    revoked.includes(keyOf(grant)) &&
+    !asksToRestore(intent, grant, observation) &&
+    !restored.map(keyOf).includes(keyOf(grant));
   if (grantsIn(checkout.tree.source).some(isUnasked)) count("a checkout has a revoked key");
   return run.changes.flatMap(({ name, before, after, step }) => {
     const added = grantsIn(after.files).filter((each) => !grantsIn(before.files).includes(each));

@@ -182,6 +182,13 @@ const SCENARIOS: Readonly<Record<string, string>> = {
   "an interrupted join does not bring back a server that has been removed since": `cluster 2
     alice list web4; alice setup root@web4 kill=5:20120; bob delist web1; bob commit; bob push; ci 0
     alice commit; alice push; ci 0`,
+  "a restored key is also added to another file": `cluster 1
+    bob remove k1 master.key; bob commit; bob push; ci 0; alice add k1 keys/team.key; alice commit
+    bob add k1 master.key; bob setup y --overwrite kill=1:33333; bob commit; bob push; alice rebase
+    alice setup y`,
+  "a restoration misses the server on which its revocation was killed": `cluster 3
+    bob remove k1 master.key; bob commit; bob setup --yes kill=3:02300; down web1; bob add k1 master.key
+    bob setup --yes twice`,
   ...Object.fromEntries(
     ["merge; ci 0", "merge ours; ci 0", "merge ours; ci 0 shallow", "squash; ci 0"].map((ending) => [
       `a branch that has adopted a server does not undo its removal: ${ending}`,

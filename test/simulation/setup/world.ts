@@ -205,7 +205,7 @@ export function performRunTwice(world: World, user: string, invocation: Invocati
     ({ step, name }) => step.kind === "uninstall" && invocation.args.includes(`root@${name}`),
   );
   if (expected.outcome !== "success" || isContradictory || [expected, second].some(skipsEdit)) return;
-  // A restoration that was killed before it reached a server cannot tell the revocation that it undoes from a newer one.
+  // A restoration that has not reached a server cannot tell the killed revocation that it undoes from a newer one.
   const undoesUnfinishedRevocation = expected.changes.some(({ before, after }) =>
     before.record.revokedSince.some(
       (grant) => !after.record.revoked.includes(grant) && !after.record.revokedSince.includes(grant),
@@ -213,7 +213,7 @@ export function performRunTwice(world: World, user: string, invocation: Invocati
   );
   if (
     undoesUnfinishedRevocation &&
-    first.outcome === "killed" &&
+    first.outcome !== "success" &&
     second.changes.length === 0 &&
     second.faults[0]?.reason === "stale_checkout"
   )
