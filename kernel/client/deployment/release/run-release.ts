@@ -44,6 +44,7 @@ import type { ReleaseRequest } from "./planned-release.ts";
 /** The check of a target's files must not hold up an emergency. */
 const CHECK_TIMEOUT_MS = 3_000;
 const ARRIVAL_WAIT_MS = 2_000;
+const SLOW_SURVEY_MS = 2_000;
 const POLL_MS = 100;
 
 export function runRelease(
@@ -185,7 +186,7 @@ function* observeAndPlan(
   place: Place,
 ): UpdateRoutine<{ readonly view: PathView; readonly planned: ReturnType<typeof planRelease> }> {
   for (const until = (yield* currentTime()) + ARRIVAL_WAIT_MS; ; yield* sleep(POLL_MS)) {
-    const { view, history } = yield* observeHistory(run, place);
+    const { view, history } = yield* observeConsistently(run, place);
     const planned = yield* resolvePlan(run, request, place, history);
     const plan = request.faulty && "plan" in planned ? planned.plan : null;
     const isBusy =
@@ -196,6 +197,22 @@ function* observeAndPlan(
         : cancelsAssetsOfFaultyBuild(plan));
     if (!isBusy || (yield* currentTime()) >= until) return { view, planned };
   }
+}
+
+/**
+ * A slow survey combines old responses with new ones. A version that seems to be arriving on a late server may then be live on
+ * the others, and a cancellation would drop its assets.
+ */
+function* observeConsistently(run: DeploymentRun, place: Place): ReturnType<typeof observeHistory> {
+  const startedAt = yield* currentTime();
+  const observed = yield* observeHistory(run, place);
+  const { view, history } = observed;
+  const arriving = "kind" in history ? null : history.arriving;
+  const isDoubtful =
+    view.observedAt - startedAt > SLOW_SURVEY_MS &&
+    arriving !== null &&
+    arriving.servers.length < view.responding.length;
+  return isDoubtful ? yield* observeHistory({ ...run, down: knownServersOf(view).down }, place) : observed;
 }
 
 function* resolvePlan(
