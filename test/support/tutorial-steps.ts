@@ -46,6 +46,7 @@ function normalise(text: string): readonly string[] {
     .replaceAll(/SERVER(?:(?:,| and) SERVER)+/g, "SERVER")
     .replaceAll(/(?<=rejected.*)\d of 3/g, "N of 3") // A slow server may never have received the rejected version.
     .replaceAll(/\d+ \w+ ago|just now|(?<= in )\d[^(]*?(?= \(|\.$)/gm, "TIME")
+    .replaceAll(/^(?:[\d-]+ )?\d\d:\d\d:\d\d/gm, "TIME")
     .replaceAll(/\d+ B uploaded/g, "N B uploaded")
     .split("\n")
     .map((line) => line.replaceAll(/\s+/g, " ").trim())
