@@ -13,7 +13,7 @@ import { type Cell, fitTable, type Reduction } from "./fitted-table.ts";
 import { annotationCellsOf, COMMIT_WIDTH, timeCellOf } from "./version-cells.ts";
 import type { VersionLabel } from "../../../client/report/version-label.ts";
 import type { BuildIds } from "../../../../kernel/client/deployment/build-ids.ts";
-import { eventCellOf, explainUnknown, type HistoryEvent, labelOfEvent } from "./event-cells.ts";
+import { eventCellOf, explainUnknown, type HistoryEvent, isChange, labelOfEvent } from "./event-cells.ts";
 import { arrangeRows, type HistoryRow } from "./history-rows.ts";
 
 const HEADERS = [
@@ -113,6 +113,9 @@ export function renderHistory(view: HistoryView, terminalColumns: number): reado
   const { lines, hints } = fitTable(HEADERS, rows, REDUCTIONS, terminalColumns);
   return [
     ...(rows.length === 0 ? [] : [...lines, "", ...hints]),
+    ...(shown.some(({ events }) => isChange(events[0]))
+      ? ["A + marks a build with later changes to its files, as by put-file."]
+      : []),
     ...explainUnknown(shown.map(({ events }) => events[0])),
     ...(shown.length < all.length ? ["Use --all to see the earlier events."] : []),
     ...redeployed,

@@ -95,13 +95,18 @@ describe.runIf(canMount)("writable mount", () => {
     await until("the servers have the change", () => !existsSync(served("/b/c", 2)));
   });
 
-  test("warns about the secrets that a commit adds, also if `umount` deploys them in the background", async () => {
+  test("warns about the secrets and rewritten files that a commit adds, also if `umount` deploys them in the background", async () => {
     await upload({ a: "1", "old/.env": "A=1\n" });
     await mounts.mount(mountName, "--write");
     mkdirSync(at("/plugin/.git"), { recursive: true });
     writeFileSync(at("/plugin/.git/HEAD"), "ref: refs/heads/main\n");
     writeFileSync(at("/plugin/deploy"), readFileSync(rig.keyFile));
+    writeFileSync(at("/plugin/search"), "SQLite format 3\0\x10\0\x02\x02".padEnd(512, "\0"));
+    mkdirSync(at("/plugin/__pycache__"));
+    writeFileSync(at("/plugin/__pycache__/a.pyc"), "ab\r\n".padEnd(32, "\0"));
     const committed = await runMountCommand("commit");
+    expect(committed).toContain('warning: publishing a SQLite database in WAL mode: "/plugin/search"');
+    expect(committed).toContain("warning: publishing Python bytecode");
     expect(committed).toContain(`warning: publishing Git data: "${at("/plugin/.git")}"; if this is not`);
     expect(committed).toContain(`warning: publishing a private key: "${at("/plugin/deploy")}"; if`);
     expect(committed).not.toContain(".env");

@@ -66,6 +66,7 @@ test("history tells which commit was live, and why", async () => {
     "4 changes, kept, 1111111+",
     "deployed, changed, 1111111",
   ]);
+  expect((await run("history", "--concise")).stdout).toContain("A + marks a build with later changes");
   const all = (await run("history", "--all", "--concise")).stdout;
   expect(all.match(/ changed .* \d{7}\+/g)).toHaveLength(5);
   expect(all).toMatch(/ failed .* 2222222/);
