@@ -462,7 +462,8 @@ export class Model {
       replica.accepted = replica.confirmed = null;
       replica.saved = [];
       forgetFloor(replica, committed, "replaced_disk");
-      replica.removing = removed;
+      // As on a running server, a later commit has ended the removal.
+      replica.removing = isOlder(removed, committed) ? null : removed;
       replica.removed = isOlder(removed, replica.removed) ? null : replica.removed;
       for (const version of source.authorised) addVersion(replica.authorised, version);
       for (const version of source.admitted) addVersion(replica.admitted, version);
