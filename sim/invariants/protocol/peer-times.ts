@@ -3,7 +3,7 @@
  * This covers the first tree at each path, for which a time need only be plausible by the server's clock.
  */
 import { imageOf } from "../../model/facts.ts";
-import { subtreeAt } from "../../runner/observation/inspect-server.ts";
+import { mountPointsIn, subtreeAt } from "../../runner/observation/inspect-server.ts";
 import type { Subtree } from "../../world/disk/state/subtree-cache.ts";
 import { cborFieldOf, hexFieldOf } from "../frame-decoder.ts";
 import { type InvariantFactory, perProcess } from "../invariant.ts";
@@ -28,8 +28,8 @@ export const adoptedTimes: InvariantFactory = ({ model, world }) => {
   const requests = perProcess(() => new Map<string, TimesRequest>());
   /** By path, the image for which a process has received a prompt response, and when it had asked. */
   const answered = perProcess(() => new Map<string, TimesRequest>());
-  /** By path and image, the trees whose times a server has sent. */
-  const offered = new Map<string, Subtree[]>();
+  /** By path and image, the trees whose times a server has sent, each with the mount points that hid a part of it. */
+  const offered = new Map<string, { tree: Subtree; mounts: readonly string[] }[]>();
   /** The content of every response as it was sent. Times are unsigned, so a server cannot detect a change in transit. */
   const sentData = new Set<string | null>();
   /** By server, the paths that have had a tree, and the inodes of those trees. */
@@ -64,7 +64,11 @@ export const adoptedTimes: InvariantFactory = ({ model, world }) => {
         // A busy server may switch the path after it has read the times, and before it sends them.
         const isLive = imageOf(model.replica(host.name, request.path).tree) === request.image;
         const tree = isOurs ? null : isLive ? subtreeAt(host, request.path) : request.tree;
-        if (tree !== null) getOrCreate(offered, `${request.path} ${request.image}`, () => []).push(tree);
+        if (tree !== null)
+          getOrCreate(offered, `${request.path} ${request.image}`, () => []).push({
+            tree,
+            mounts: mountPointsIn(host, request.path),
+          });
         const data = hexFieldOf(frame.body, "data");
         // A source whose tree has been replaced by a foreign one has no times of the image to send.
         if (tree !== null) sentData.add(data);
@@ -88,9 +92,10 @@ export const adoptedTimes: InvariantFactory = ({ model, world }) => {
       const limit = model.wallRangeSince(fact.host, request?.at ?? 0)[0] + AHEAD_MS_MAX;
       for (const [name, file] of tree.entries) {
         if (file.kind !== "file" || inodes.has(file.inode)) continue;
-        const times = sources.flatMap(({ entries }) => {
+        const times = sources.flatMap(({ tree: { entries }, mounts }) => {
           const entry = entries.get(name);
-          return entry?.kind === "file" ? [Math.round(entry.modified * 1_000)] : [];
+          const isHidden = mounts.some((mount) => `${name}/`.startsWith(`${mount}/`));
+          return entry?.kind === "file" && !isHidden ? [Math.round(entry.modified * 1_000)] : [];
         });
         const time = Math.round(file.modified * 1_000);
         if (

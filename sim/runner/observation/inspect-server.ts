@@ -33,6 +33,13 @@ export function isCoveredByMount({ disk }: Host, path: string): boolean {
   return disk.mountPoints(root).includes(`/${real}`);
 }
 
+/** Returns the entries of a path's tree on which a volume is mounted. No process can see what they hide. */
+export function mountPointsIn({ disk }: Host, path: string): readonly string[] {
+  const [root, real] = disk.realPathOf(...diskPathOf(path));
+  const prefix = `/${real}/`;
+  return disk.mountPoints(root).flatMap((each) => (each.startsWith(prefix) ? each.slice(prefix.length) : []));
+}
+
 export function versionIn({ image, signatures }: StoredUploadRecord["state"]): Version {
   return { image, timestamp: Math.max(...signatures.map(({ timestamp }) => timestamp)) };
 }
