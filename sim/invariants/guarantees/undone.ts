@@ -11,7 +11,7 @@
  */
 import { trusts } from "../../model/configuration.ts";
 import { type Fact, imageOf, isOlder, isSame, newestOf, type Version } from "../../model/facts.ts";
-import { statementsOf } from "../../model/records.ts";
+import { allowsDeletion, hasSaved, statementsOf } from "../../model/records.ts";
 import { isSameRelease, ownFilesOf } from "../../model/releases.ts";
 import { changedEntries, type Content, isSameEntry } from "../../world/disk/content/generated-trees.ts";
 import { PAGE } from "../../world/disk/content/web-builds.ts";
@@ -141,11 +141,19 @@ export function undone({ model }: CheckedRun): Invariant {
     const newest = newestOf(...survey.responding.map((each) => model.env.records(each, path).committed));
     const isLater = ({ image }: Version): boolean =>
       !isOlder(model.signaturesOf(path, image)[0] ?? null, own);
+    // Likewise, it gets a later deletion that a responding server has applied.
+    const isDeleted = ({ timestamp }: Version): boolean =>
+      survey.responding.every((each) => allowsDeletion(model.config(each))) &&
+      statementsOf(model, path, "delete").some(
+        (record) =>
+          record.time >= timestamp && survey.responding.some((each) => hasSaved(model, each, record)),
+      );
     if (ending === "not_live")
       checkGone(
         fact,
         (content, version) =>
           isSame(version, newest) &&
+          !isDeleted(version) &&
           (isBuild(content, build) || (descendsFrom(path, content, build) && isLater(version))),
       );
     const success = ending === "no_target" ? lastSuccessOf(fact, own.timestamp) : null;
