@@ -3,10 +3,11 @@ import { join } from "node:path";
 import { slug } from "github-slugger";
 import { defineConfig, type MarkdownRenderer, type Plugin } from "vitepress";
 import { buildSidebar, buildTopBar } from "./navigation.ts";
+import { plantBugs } from "./plant-bugs.ts";
 import { PLAYGROUND_LINK } from "./playground-page.ts";
 import { INDEX_OPTIONS } from "./search.ts";
 import { splitIntoDocuments } from "./search-documents.ts";
-import { readText, stagePages } from "./stage-pages.ts";
+import { readText, REPOSITORY, stagePages } from "./stage-pages.ts";
 import { allowLineBreaks, markTables } from "./tables.ts";
 
 const PAGES = join(import.meta.dirname, "pages");
@@ -58,7 +59,7 @@ export default defineConfig({
     linkify: false,
     config: (markdown) => markdown.use(keepTextLiteral).use(markTables),
   },
-  vite: { plugins: [useManualSearch] },
+  vite: { plugins: [useManualSearch], worker: { plugins: () => [plantBugs(REPOSITORY)] } },
   themeConfig: {
     logo: ICON_URL,
     nav: [PLAYGROUND_LINK, ...buildTopBar(["Tutorial", "Guides", "Reference", "Development"])],

@@ -11,11 +11,11 @@ import { existingServers } from "../runner/checking/server-references.ts";
 import { MILLISECOND, SECOND } from "../world/hosts/timeline.ts";
 import { endOf, LIMITS, SITE_PATH, uploadsOf } from "./limits.ts";
 import { linesToHealLinks } from "./link-faults.ts";
-import { type Frame, type HostPair, isCut } from "./scene.ts";
+import { type Frame, type HostPair, isCut, isIsolated } from "./scene.ts";
 
 export type Action =
   | { readonly kind: "deploy" | "add_server" | "heal_all" }
-  | { readonly kind: "toggle_power" | "kill_client"; readonly host: string }
+  | { readonly kind: "toggle_power" | "toggle_isolation" | "kill_client"; readonly host: string }
   | { readonly kind: "toggle_link"; readonly pair: HostPair };
 
 /** The script with the action, the time of the action, and the number of later lines that it has replaced. */
@@ -31,9 +31,14 @@ export function rateLine(host: string): string {
   return `rate ${host} up=4000 down=0`;
 }
 
-/** The image is large enough for the servers to share its blocks. They would each fetch a small one from the client. */
-export function deploymentLines(client: string, version: number, server: string): readonly string[] {
-  return [`upload ${client} ${SITE_PATH} #${version} files=48 bytes=100000 to ${server}`, rateLine(client)];
+/** Every action runs the whole script again, so the default image is small. Servers also flush a small one file by file. */
+export function deploymentLines(
+  client: string,
+  version: number,
+  server: string,
+  options = "files=4 bytes=12000",
+): readonly string[] {
+  return [`upload ${client} ${SITE_PATH} #${version} ${options} to ${server}`, rateLine(client)];
 }
 
 /** Returns the lines that add a server, and publish it to the others. */
@@ -87,11 +92,16 @@ function verbsOf(action: Action, past: Script, frame: Frame): readonly string[] 
         "c",
         uploads.map((upload) => upload.client),
       );
-      return deploymentLines(
-        client,
-        version,
-        frame.servers.find(({ power }) => power === "up")?.name ?? "n1",
+      // The new client takes the place of the last one on the stage, and so has the same cut links.
+      const previous = frame.clients.at(-1)?.name;
+      const unreachableServers = frame.cuts.flatMap(([from, to]) => (from === previous ? to : []));
+      const entry = frame.servers.find(
+        ({ name, power }) => power === "up" && !unreachableServers.includes(name) && !isIsolated(frame, name),
       );
+      return [
+        ...unreachableServers.map((server) => `cut ${client} ${server}`),
+        ...deploymentLines(client, version, entry?.name ?? "n1"),
+      ];
     }
     case "add_server": {
       const servers = [...new Set(existingServers(past))];
@@ -105,6 +115,8 @@ function verbsOf(action: Action, past: Script, frame: Frame): readonly string[] 
       ];
     case "toggle_power":
       return [togglePower(frame, action.host)];
+    case "toggle_isolation":
+      return [`${isIsolated(frame, action.host) ? "heal" : "cut"} ${action.host} *`];
     case "kill_client":
       return [`crash ${action.host}`];
     case "toggle_link":

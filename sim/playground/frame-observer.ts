@@ -2,8 +2,9 @@
  * Observes a run, and keeps a frame whenever the visible state of the cluster changes. A server's version comes from the
  * files on its disk, so a frame shows what an application would read. Observing must not change the run's digest.
  */
-import type { UploaderReport } from "../../kernel/boundary/upload-events.ts";
+import type { UploadEndReason, UploaderReport } from "../../kernel/boundary/upload-events.ts";
 import { progressOf } from "../../kernel/server/monitoring/status/status.ts";
+import { type ExemptionName, EXEMPTIONS } from "../invariants/exemptions.ts";
 import { getOrCreate } from "../invariants/tables.ts";
 import type { RunObserver } from "../reports/recording/recorder.ts";
 import { runningStateOf, subtreeAt } from "../runner/observation/inspect-server.ts";
@@ -15,10 +16,31 @@ import type { Host } from "../world/hosts/host-types.ts";
 import type { World } from "../world/hosts/world.ts";
 import { TRAFFIC_KINDS } from "../world/network/network.ts";
 import { endOf, SITE_PATH, uploadsOf } from "./limits.ts";
-import { type ClientView, type Frame, type HostPair, pairsOf, type ServerView } from "./scene.ts";
+import {
+  type ClientView,
+  type Excuse,
+  type Frame,
+  type HostPair,
+  linksOf,
+  type ServerView,
+} from "./scene.ts";
 
-export function createFrameObserver(script: Script): RunObserver & { readonly frames: readonly Frame[] } {
+type FrameObserver = RunObserver & { readonly frames: readonly Frame[]; readonly excuses: readonly Excuse[] };
+
+const FAILURE_REASONS: Readonly<Record<Exclude<UploadEndReason, "received">, string>> = {
+  rejected: "the servers rejected the version",
+  deadline: "too few servers confirmed the version before the deadline",
+  unreachable: "it could not reach the servers",
+  hook: "an after hook failed",
+  may_not_read: "it may not read the confirmations",
+  no_majority: "no majority of the servers responded",
+  canary_left: "a canary has left the cluster",
+  source: "its files changed during the upload",
+};
+
+export function createFrameObserver(script: Script): FrameObserver {
   const frames: Frame[] = [];
+  const excuses: Excuse[] = [];
   const end = endOf(script);
   const uploads = uploadsOf(script).map((upload) => ({
     ...upload,
@@ -27,7 +49,10 @@ export function createFrameObserver(script: Script): RunObserver & { readonly fr
   const treeVersions = new WeakMap<Subtree, number | null>();
   const imageVersions = new Map<string, number | null>();
   const results = new Map<string, Pick<ClientView, "status" | "reason">>();
+  const rejections = new Map<string, string>();
+  const intactVersions = new Map<string, number | null>();
   let world: World | null = null;
+  let usedExemptions = (): readonly ExemptionName[] => [];
   let previous = "";
   let isHealing = false;
 
@@ -38,13 +63,15 @@ export function createFrameObserver(script: Script): RunObserver & { readonly fr
     return upload?.content ?? null;
   }
 
-  function versionOnDisk(host: Host): number | null {
+  function viewDisk(host: Host): Pick<ServerView, "version" | "isDamaged"> {
     const subtree = subtreeAt(host, SITE_PATH);
-    if (subtree === null) return null;
-    const identify = (): number | null =>
-      uploads.find(({ tree }) => describeTreeDifference(subtree, tree, () => false) === null)?.content ??
-      null;
-    return getOrCreate(treeVersions, subtree, identify);
+    const identify = (found: Subtree): number | null =>
+      uploads.find(({ tree }) => describeTreeDifference(found, tree, () => false) === null)?.content ?? null;
+    const version = subtree && getOrCreate(treeVersions, subtree, () => identify(subtree));
+    if (subtree !== null && version === null)
+      return { version: intactVersions.get(host.name) ?? null, isDamaged: true };
+    intactVersions.set(host.name, version);
+    return { version };
   }
 
   function viewDownload(host: Host): ServerView["download"] {
@@ -68,7 +95,7 @@ export function createFrameObserver(script: Script): RunObserver & { readonly fr
     return {
       name: host.name,
       power: power[host.state()],
-      version: versionOnDisk(host),
+      ...viewDisk(host),
       download: viewDownload(host),
     };
   }
@@ -80,9 +107,18 @@ export function createFrameObserver(script: Script): RunObserver & { readonly fr
 
   function onReport(name: string, report: UploaderReport): void {
     if (report.type === "scanned") imageVersions.set(report.image, versionOfClient(name));
-    if (report.type === "finished")
-      results.set(name, report.ok ? { status: "done" } : { status: "failed", reason: report.why });
-    if (report.type === "error") results.set(name, { status: "failed", reason: report.code });
+    if (report.type === "rejected" || report.type === "aborted") rejections.set(name, report.reason);
+    if (report.type === "error") results.set(name, { status: "failed", reason: report.detail });
+    if (report.type !== "finished") return;
+    const reason = FAILURE_REASONS[report.why === "received" ? "deadline" : report.why];
+    const code = report.why === "rejected" && rejections.has(name) ? ` (${rejections.get(name)})` : "";
+    results.set(name, report.ok ? { status: "done" } : { status: "failed", reason: reason + code });
+  }
+
+  function addExcuses(names: readonly ExemptionName[], time: number): void {
+    for (const name of names)
+      if (!excuses.some((each) => each.name === name))
+        excuses.push({ time, name, sentence: EXEMPTIONS[name].sentence });
   }
 
   function isBlocked(observed: World, pair: HostPair): boolean {
@@ -99,11 +135,9 @@ export function createFrameObserver(script: Script): RunObserver & { readonly fr
     if (observed === null || isHealing || observed.timeline.now() > end) return;
     const servers = observed.hosts().filter(({ station }) => station.listens);
     const clients = observed.hosts().filter(({ station }) => !station.listens);
-    const view = {
-      servers: servers.map(viewServer),
-      clients: clients.map(viewClient),
-      cuts: pairsOf(servers).filter((pair) => isBlocked(observed, pair)),
-    };
+    const hosts = { servers: servers.map(viewServer), clients: clients.map(viewClient) };
+    const view = { ...hosts, cuts: linksOf(hosts).filter((pair) => isBlocked(observed, pair)) };
+    addExcuses(usedExemptions(), observed.timeline.now());
     const text = JSON.stringify(view);
     if (text !== previous) frames.push({ time: observed.timeline.now(), ...view });
     previous = text;
@@ -111,8 +145,9 @@ export function createFrameObserver(script: Script): RunObserver & { readonly fr
 
   return {
     frames,
-    built(built) {
-      world = built;
+    excuses,
+    built(built, exemptions) {
+      [world, usedExemptions] = [built, () => exemptions.names()];
     },
     acted: sample,
     stepped({ host, effects }) {
@@ -121,6 +156,15 @@ export function createFrameObserver(script: Script): RunObserver & { readonly fr
     },
     healing() {
       isHealing = true;
+    },
+    // The final checks judge what the stage has shown since its last change.
+    ended({ exemptions, excused, failure }) {
+      if (failure !== null) sample();
+      const hasLostPath = excused.length > 0;
+      addExcuses(
+        [...exemptions, ...(hasLostPath ? ["no_intact_source" as const] : [])],
+        frames.at(-1)?.time ?? 0,
+      );
     },
   };
 }

@@ -13,7 +13,7 @@ import { SECOND } from "../world/hosts/timeline.ts";
 export const LIMITS = {
   characters: 8_000,
   servers: 6,
-  uploads: 10,
+  uploads: 20,
   files: 50,
   fileBytes: 200_000,
   /** The sum over all uploads of `files` times `bytes`. */
@@ -46,9 +46,17 @@ export const ALLOWED_VERBS: readonly Verb["kind"][] = [
   "clock",
   "slow",
   "fail",
+  "rot",
   "run",
 ];
-const ALLOWED_SETTINGS = [...Object.keys(DEFAULT_CLUSTER), "uploadRate", "downloadRate"];
+const ALLOWED_SETTINGS = [
+  ...Object.keys(DEFAULT_CLUSTER),
+  "uploadRate",
+  "downloadRate",
+  "versions",
+  "hooks",
+  "scrubEveryMs",
+];
 /** A syntax error quotes the script, and one word can be as long as the whole script. */
 const QUOTE_CHARACTERS_MAX = 200;
 
@@ -94,8 +102,9 @@ function findUnsupported(script: Script): string | null {
   const actions = actionsOf(script);
   const other = actions.find(({ kind }) => !ALLOWED_VERBS.includes(kind));
   if (other !== undefined) return `The playground does not run the verb ${other.kind}`;
-  if (Object.keys(script.cluster).some((key) => !ALLOWED_SETTINGS.includes(key)))
-    return "The playground allows only the cluster options levels, append, disk, upload-rate and download-rate";
+  const { limits = {}, ...settings } = script.cluster;
+  if (Object.keys({ ...settings, ...limits }).some((key) => !ALLOWED_SETTINGS.includes(key)))
+    return "The playground allows only the cluster options levels, append, disk, upload-rate, download-rate, versions, scrubEveryMs and those of hooks";
   if (uploadsOf(script).some(({ path }) => path !== SITE_PATH))
     return `The playground shows only uploads to ${SITE_PATH}`;
   const isMisnamed = actions.some(

@@ -3,6 +3,7 @@ import { getOrCreate } from "../invariants/tables.ts";
 import type { BrowserRunOptions } from "../reports/recording/browser-run.ts";
 import { recordRun } from "../reports/recording/recorder.ts";
 import type { RunRecording } from "../reports/recording/run-recording.ts";
+import { formatCausalTrace } from "../reports/trace/causal-trace.ts";
 import { castOf } from "../runner/protocols/active-protocol.ts";
 import type { Script } from "../scenarios/script/script.ts";
 import { MILLISECOND } from "../world/hosts/timeline.ts";
@@ -18,9 +19,11 @@ const BLOCK_GAP_MICROS = 50 * MILLISECOND;
 export function recordScene(script: Script, options: BrowserRunOptions): Scene {
   const observer = createFrameObserver(script);
   const recording = recordRun(script, castOf({}), { ...options, states: [], observer });
-  const { digest, steps, failure, verdict, idle = [] } = recording;
-  const [{ frames }, end] = [observer, Math.min(endOf(script), failure?.time ?? Infinity)];
-  return { digest, steps, failure, verdict, idle, end, frames, flights: listFlights(recording, frames, end) };
+  const { digest, steps, failure, verdict, story, finalState, idle = [] } = recording;
+  const [{ frames, excuses }, end] = [observer, Math.min(endOf(script), failure?.time ?? Infinity)];
+  const why = failure === null ? [] : formatCausalTrace({ sentences: story, verdict, finalState }, failure);
+  const flights = listFlights(recording, frames, end);
+  return { digest, steps, failure, verdict, why, excuses, idle, end, frames, flights };
 }
 
 function listFlights(

@@ -1,5 +1,6 @@
 /** Options for running a script: observer callbacks, and switches for determinism checks and benchmarks. */
 import type { TraceFields } from "../../kernel/boundary/log-events.ts";
+import type { ExemptionLog } from "../invariants/exemptions.ts";
 import type { InvariantFactory } from "../invariants/invariant.ts";
 import type { Crypto } from "../world/determinism/cached-crypto.ts";
 import type { NetworkFault } from "../world/network/network.ts";
@@ -10,7 +11,7 @@ import type { World } from "../world/hosts/world.ts";
 export type RunOptions = {
   readonly crypto?: Crypto;
   /** Called with the simulated world before the run starts, so that observers can attach to it. */
-  readonly built?: (world: World) => void;
+  readonly built?: (world: World, exemptions: Pick<ExemptionLog, "names">) => void;
   /** Called for each trace event, after the invariants have checked it. */
   readonly marked?: (host: string, mark: string, fields: TraceFields) => void;
   /** Observes each step, with its datagrams in plaintext, and each file-system call. */

@@ -95,7 +95,7 @@ function runDeterministically(script: Script, protocol: ProtocolUnderTest, optio
   const { world, coverage, triggers, nodes, clients } = cluster;
   const ineffectiveLines: string[] = [];
   world.trace.limitSteps(eventLimitOf(script));
-  options.built?.(world);
+  options.built?.(world, cluster.model.exemptions);
 
   function run(): RunResult {
     const names = serverNames(script.cluster.nodes);

@@ -9,6 +9,7 @@ import { checkScript } from "../../sim/playground/limits.ts";
 import { PRESETS } from "../../sim/playground/presets.ts";
 import { recordScene } from "../../sim/playground/record-scene.ts";
 import { EMPTY_FRAME, frameAt, type Scene } from "../../sim/playground/scene.ts";
+import { generateSmallScript, searchForFailure } from "../../sim/playground/search.ts";
 import { kernelCast } from "../../sim/runner/protocols/kernel-protocol.ts";
 import { runScript } from "../../sim/runner/run.ts";
 import { createCrypto } from "../../sim/world/determinism/cached-crypto.ts";
@@ -68,7 +69,10 @@ test("the partitioned server misses the version, and catches up over the one hea
   expect(versionsAt(scene, before)).toEqual([1, 1, null]);
   expect(blockSendersTo(scene, "n3")).toEqual(["n2"]);
   expect(versionsAt(scene, scene.end)).toEqual([1, 1, 1]);
-  expect(frameAt(scene.frames, scene.end).cuts).toEqual([["n1", "n3"]]);
+  expect(frameAt(scene.frames, scene.end).cuts).toEqual([
+    ["n1", "n3"],
+    ["c1", "n3"],
+  ]);
 });
 
 test("the new server fetches the version without a client", () => {
@@ -76,6 +80,42 @@ test("the new server fetches the version without a client", () => {
   expect(versionsAt(scene, before)).toEqual([1, 1, 1]);
   expect(blockSendersTo(scene, "n4")).not.toContain("c1");
   expect(versionsAt(scene, scene.end)).toEqual([1, 1, 1, 1]);
+});
+
+test("only the canary serves the broken version, and the client has the reason", () => {
+  const { scene } = playPreset("Canary");
+  const served = new Set(scene.frames.map(({ time }) => versionsAt(scene, time).join()));
+  expect([...served].filter((each) => each.includes("2"))).toEqual(["2,1,1"]);
+  expect(versionsAt(scene, scene.end)).toEqual([1, 1, 1]);
+  expect(frameAt(scene.frames, scene.end).clients[1]?.reason).toContain("canary_failed");
+});
+
+test("a peer repairs the bit rot", () => {
+  const { scene, before } = playPreset("Bit rot", "rot");
+  const damagedAt = (time: number) =>
+    frameAt(scene.frames, time).servers.filter(({ isDamaged }) => isDamaged);
+  expect(damagedAt(before + 2 * SECOND)).toMatchObject([{ name: "n2", version: 1 }]);
+  expect(scene.flights.filter(({ kind, departure }) => kind === "block" && departure > before)).toMatchObject(
+    [{ to: "n2" }],
+  );
+  expect([damagedAt(scene.end), unusualInvariantsAt(scene, scene.end)]).toEqual([[], []]);
+});
+
+test("the loss of every copy is excused from the moment at which it happens", () => {
+  const scene = play(
+    "cluster 3\nat 1s upload c1 /site/current #1 to n1\nat 5s crash * disk=empty\nat 6s start *\nrun until 20s",
+  );
+  expect(unusualInvariantsAt(scene, 4 * SECOND)).toEqual([]);
+  expect(unusualInvariantsAt(scene, 5 * SECOND)).toEqual(["Durable excused"]);
+  expect(unusualInvariantsAt(scene, 7 * SECOND)).toEqual(["Durable excused", "Convergent excused"]);
+  expect(scene.excuses.map(({ name }) => name)).toEqual(["replaced_disk", "no_intact_source"]);
+});
+
+test("the scripts of Search are within the limits, and the kernel passes them", () => {
+  for (let seed = 0; seed < 200; seed++) expect(checkScript(generateSmallScript(seed)).ok).toBe(true);
+  const progress = [];
+  searchForFailure(1, 3, { crypto, onRun: (each) => progress.push(each) });
+  expect(progress.at(-1)).toEqual({ runs: 3, script: null });
 });
 
 test("faults last to the end of a scene, although the runner then heals them", () => {

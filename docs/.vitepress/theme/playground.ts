@@ -2,19 +2,19 @@
 import { defineComponent, h, onMounted, onUnmounted, ref } from "vue";
 // oxlint-disable-next-line import/no-unassigned-import -- Vite bundles a style sheet when it is imported.
 import "../../../sim/playground/browser/playground.css";
-import type { Build } from "../../../sim/scenarios/script/provenance.ts";
+import type { Site } from "../../../sim/playground/browser/player.ts";
 
 export const Playground = defineComponent(
-  ({ build }: { readonly build: Build }) => {
+  ({ site }: { readonly site: Site }) => {
     const root = ref<HTMLElement>();
     const lifetime = new AbortController();
     onMounted(async () => {
       const { mountPlayground } = await import("../../../sim/playground/browser/main.ts");
-      if (root.value && !lifetime.signal.aborted) mountPlayground(root.value, build, lifetime.signal);
+      if (root.value && !lifetime.signal.aborted) mountPlayground(root.value, site, lifetime.signal);
     });
     onUnmounted(() => lifetime.abort());
     return () =>
       h("div", { ref: root, class: "playground" }, "Loading the playground, which needs JavaScript…");
   },
-  { props: ["build"] },
+  { props: ["site"] },
 );

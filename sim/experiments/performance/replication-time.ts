@@ -136,7 +136,7 @@ export function startSwarm(
   const script = { seed, cluster: zones === undefined ? settings : { ...settings, zones }, lines: [] };
   const cluster = createCluster(script, protocol, { ...observers, crypto, counted: true });
   const { world } = cluster;
-  built?.(world);
+  built?.(world, cluster.model.exemptions);
   world.network.addRule("*", "*", SERVER_DELAY);
   world.network.addRule("c1", "*", CLIENT_DELAY);
   world.network.addRule("*", "c1", CLIENT_DELAY);

@@ -11,7 +11,7 @@ export function createInvariantsPanel(player: Player): HTMLElement {
   player.onChange(({ run, time }) => {
     if (run === null) return;
     const invariants = invariantsAt(run.scene, time);
-    const states = invariants.map(({ state }) => state).join();
+    const states = JSON.stringify(invariants);
     if (states !== drawn) setChildren(list, ...invariants.map(drawInvariant));
     drawn = states;
     setText(verdict, describeVerdict(run.scene));
@@ -26,12 +26,15 @@ export function createInvariantsPanel(player: Player): HTMLElement {
   );
 }
 
-function drawInvariant({ name, meaning, state }: InvariantStatus): HTMLElement {
+function drawInvariant({ name, meaning, state, excuses }: InvariantStatus): HTMLElement {
+  const reasons = excuses.map((each) =>
+    h("span", { class: "excuse" }, `“${each.sentence}” `, h("code", {}, each.name)),
+  );
   return h(
     "li",
     {},
     h("span", { class: `state ${state}` }, state),
-    h("span", {}, h("b", {}, name), `: ${meaning}`),
+    h("span", {}, h("b", {}, name), `: ${meaning}`, ...reasons),
   );
 }
 
@@ -39,6 +42,6 @@ function describeVerdict({ failure, verdict, steps }: Scene): string {
   if (failure?.code === "expectation_failed")
     return `At ${formatSeconds(failure.time)}, an expect line of your script is not met: ${failure.detail.replace(/^\w+: /, "")}`;
   if (failure !== null)
-    return `At ${formatSeconds(failure.time)}: ${verdict}. To find the cause, save the script and run: npm run sim -- why FILE`;
+    return `At ${formatSeconds(failure.time)}: ${verdict}. The panel Why lists the events before it.`;
   return `No violation in ${steps} events. After the last line, the simulator heals all faults and checks that the servers converge.`;
 }

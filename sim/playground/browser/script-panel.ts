@@ -26,7 +26,7 @@ export function createScriptPanel(player: Player): HTMLElement {
   });
   /** On a narrow screen, the status line above the stage is out of sight while the visitor edits. */
   const error = h("p", { class: "edit-error", role: "alert", hidden: true });
-  const digest = h("code", { class: "digest" });
+  const [command, digest] = [h("code", { class: "command" }), h("code", { class: "digest" })];
   const edit = button(() => {
     if (editor.hidden) setEditing(true);
     else runEdited();
@@ -62,7 +62,9 @@ export function createScriptPanel(player: Player): HTMLElement {
   async function copyLink(): Promise<void> {
     if (drawn === null) return;
     try {
-      await navigator.clipboard.writeText(new URL(encodeAddress(drawn.text), location.href).href);
+      await navigator.clipboard.writeText(
+        new URL(encodeAddress(drawn.text, drawn.bug?.mutant), location.href).href,
+      );
       setText(share, "Copied");
     } catch {
       // Browsers offer the clipboard only to secure origins.
@@ -90,6 +92,10 @@ export function createScriptPanel(player: Player): HTMLElement {
           .map((line) => h("div", {}, line)),
       );
       listing.scrollTop = listing.scrollHeight;
+      setText(
+        command,
+        `npm run sim -- run ${FILE_NAME}${run.bug === null ? "" : ` --mutant ${run.bug.mutant}`}`,
+      );
       setText(digest, run.scene.digest);
       setText(share, "Copy link");
       setEditing(false);
@@ -105,6 +111,6 @@ export function createScriptPanel(player: Player): HTMLElement {
     editor,
     error,
     h("div", { class: "buttons" }, edit, discard, button(save, "Save"), share),
-    h("p", {}, h("code", {}, `npm run sim -- run ${FILE_NAME}`), " replays it, with the digest ", digest),
+    h("p", {}, command, " replays it, with the digest ", digest),
   );
 }

@@ -4,7 +4,7 @@
  */
 import { h, s, setChildren } from "../../../adapters/daemon/dashboard/browser/components/dom.ts";
 import type { Action } from "../actions.ts";
-import { between, controlShareOf, placeHosts, type Point, visibleClients } from "../layout.ts";
+import { along, between, placeControls, placeHosts, type Point } from "../layout.ts";
 import {
   type ClientView,
   EMPTY_FRAME,
@@ -12,8 +12,9 @@ import {
   type Frame,
   frameAt,
   isCut,
-  pairsOf,
+  linksOf,
   type ServerView,
+  visibleClients,
 } from "../scene.ts";
 import { setAvailable, versionClassOf } from "./elements.ts";
 import type { Player } from "./player.ts";
@@ -42,9 +43,17 @@ export function createStage(player: Player): HTMLElement {
     return places.get(name) ?? ORIGIN;
   }
 
-  function drawLink(from: string, to: string, kind: string): SVGElement {
-    const [a, b] = [placeOf(from), placeOf(to)];
-    return s("line", { class: kind, x1: `${a.x}%`, y1: `${a.y}%`, x2: `${b.x}%`, y2: `${b.y}%` });
+  /** A link passes through its control, if it has one. */
+  function bendOf(from: string, to: string): Point {
+    const control = controls.find(({ key }) => key === `${from} ${to}` || key === `${to} ${from}`);
+    return control?.place ?? between(placeOf(from), placeOf(to), 0.5);
+  }
+
+  function drawLink(from: string, to: string, kind: string): readonly SVGElement[] {
+    const { x, y } = bendOf(from, to);
+    return [placeOf(from), placeOf(to)].map((end) =>
+      s("line", { class: kind, x1: `${x}%`, y1: `${y}%`, x2: `${end.x}%`, y2: `${end.y}%` }),
+    );
   }
 
   function drawControl({ key, classes, label, place, action, children }: Control): void {
@@ -63,35 +72,40 @@ export function createStage(player: Player): HTMLElement {
 
   function drawFrame(frame: Frame): void {
     [drawn, places] = [frame, placeHosts(frame)];
-    const [pairs, clients] = [pairsOf(frame.servers), visibleClients(frame)];
-    setChildren(
-      links,
-      ...clients
-        .filter(({ status }) => status === "uploading")
-        .flatMap((client) => frame.servers.map(({ name }) => drawLink(client.name, name, "client-link"))),
-      ...pairs.map((pair) => drawLink(...pair, isCut(frame, pair) ? "cut" : "")),
-    );
+    const clients = visibleClients(frame);
     controls = [
       ...frame.servers.map((server) => describeServer(server, placeOf(server.name))),
-      ...pairs.map((pair): Control => {
+      ...Array.from(placeControls(frame), ([pair, place]): Control => {
         const isBroken = isCut(frame, pair);
         return {
           key: pair.join(" "),
           classes: isBroken ? "link cut" : "link",
           label: `${isBroken ? "Heal" : "Cut"} the link between ${pair.join(" and ")}`,
-          place: between(placeOf(pair[0]), placeOf(pair[1]), controlShareOf(frame, pair)),
+          place,
           action: { kind: "toggle_link", pair },
           children: [isBroken ? "✕" : "✂\uFE0E"],
         };
       }),
       ...clients.map((client) => describeClient(client, placeOf(client.name))),
     ];
+    setChildren(
+      links,
+      ...linksOf(frame).flatMap((pair) => {
+        const kind = clients.some(({ name }) => name === pair[0]) ? "client-link" : "";
+        return drawLink(...pair, isCut(frame, pair) ? `${kind} cut` : kind);
+      }),
+    );
     for (const control of controls) drawControl(control);
     for (const [key, button] of buttons) button.hidden = !controls.some((each) => each.key === key);
   }
 
   function drawFlight({ kind, from, to, departure, arrival, version }: Flight, time: number): SVGElement {
-    const { x, y } = between(placeOf(from), placeOf(to), (time - departure) / (arrival - departure));
+    const { x, y } = along(
+      placeOf(from),
+      bendOf(from, to),
+      placeOf(to),
+      (time - departure) / (arrival - departure),
+    );
     return kind === "block"
       ? s("rect", {
           class: `block ${versionClassOf(version)}`,
@@ -116,16 +130,18 @@ export function createStage(player: Player): HTMLElement {
   return element;
 }
 
-function describeServer({ name, power, version, download }: ServerView, place: Point): Control {
+function describeServer({ name, power, version, isDamaged, download }: ServerView, place: Point): Control {
   const serves = version === null ? "empty" : `v${version}`;
   const fetching =
     download && `${download.version === null ? "" : `v${download.version} `}${download.percent}%`;
-  const status = power === "up" ? (fetching ?? (version === null ? "idle" : "serving")) : POWER_LABELS[power];
+  const activity =
+    power === "up" ? (fetching ?? (version === null ? "idle" : "serving")) : POWER_LABELS[power];
+  const status = isDamaged ? "damaged" : activity;
   const bar = h("span", { class: `progress ${versionClassOf(download?.version ?? null)}` });
   bar.style.width = `${download?.percent ?? 0}%`;
   return {
     key: name,
-    classes: `host server ${power}`,
+    classes: `host server ${power}${isDamaged ? " damaged" : ""}`,
     label: `Server ${name}: ${serves}, ${status}. ${power === "up" ? "Cut the power" : "Start it"}`,
     place,
     action: { kind: "toggle_power", host: name },
@@ -137,11 +153,11 @@ function describeServer({ name, power, version, download }: ServerView, place: P
   };
 }
 
-function describeClient({ name, version, status, reason }: ClientView, place: Point): Control {
+function describeClient({ name, version, status }: ClientView, place: Point): Control {
   return {
     key: name,
     classes: `host client ${status}`,
-    label: `Client ${name}: v${version}, ${status}${reason === undefined ? "" : ` (${reason})`}${status === "uploading" ? ". Kill it" : ""}`,
+    label: `Client ${name}: v${version}, ${status}${status === "uploading" ? ". Kill it" : ""}`,
     place,
     action: status === "uploading" ? { kind: "kill_client", host: name } : null,
     children: [

@@ -2,7 +2,7 @@
 import { h } from "../../../adapters/daemon/dashboard/browser/components/dom.ts";
 import { button } from "../../reports/html/elements.ts";
 import { formatSeconds, setText } from "./elements.ts";
-import type { Player, PlayerState } from "./player.ts";
+import { isBusy, type Player, type PlayerState } from "./player.ts";
 
 const SPEEDS = [0.25, 1, 4, 16];
 const SLIDER_STEP_MS = 100;
@@ -53,10 +53,10 @@ export function createTimeControls(player: Player, signal: AbortSignal): HTMLEle
   let previous = performance.now();
   function advance(now: number): void {
     if (signal.aborted) return;
-    const { run, pending, time, isPlaying, speed: factor } = player.get();
+    const { run, time, isPlaying, speed: factor } = player.get();
     const elapsed = Math.min(Math.max(0, now - previous), FRAME_MS_MAX) * 1000;
     previous = now;
-    if (run !== null && pending === null && isPlaying && time < run.scene.end)
+    if (run !== null && !isBusy(player.get()) && isPlaying && time < run.scene.end)
       player.set({ time: Math.min(run.scene.end, time + Math.round(elapsed * factor)) });
     requestAnimationFrame(advance);
   }

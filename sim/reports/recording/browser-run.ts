@@ -8,12 +8,13 @@ import type { BrowserRunMessage } from "./report-payload.ts";
 export type BrowserRunOptions = Pick<RecordRunOptions, "crypto" | "progress">;
 
 const PROGRESS_INTERVAL_STEPS = 2_000;
-const crypto = createCrypto();
+const portableCrypto = createCrypto();
 
 export function recordInBrowser<Recording>(
   text: string,
   record: (script: Script, options: BrowserRunOptions) => Recording,
   onMessage: (message: BrowserRunMessage<Recording>) => void,
+  crypto = portableCrypto,
 ): void {
   const parsed = parseScript(text);
   if (!parsed.ok) return onMessage({ kind: "refused", line: parsed.line, what: parsed.what });

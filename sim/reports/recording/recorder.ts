@@ -11,7 +11,7 @@ import type { Host } from "../../world/hosts/host-types.ts";
 import type { NetworkFault } from "../../world/network/network.ts";
 import type { BlockArrival, RecordingEntry, MessageFaultKind, RunRecording } from "./run-recording.ts";
 import { createSnapshotLog, snapshotDisk, escapeControlCharacters } from "./change-log.ts";
-import { runScript } from "../../runner/run.ts";
+import { type RunOutcome, runScript } from "../../runner/run.ts";
 import type { RunOptions } from "../../runner/run-options.ts";
 import { printScript, type Script } from "../../scenarios/script/script.ts";
 import type { ProtocolUnderTest } from "../../runner/protocols/protocol-interface.ts";
@@ -44,6 +44,7 @@ export type RecordRunOptions = {
 
 export type RunObserver = Required<Pick<RunOptions, "built" | "acted" | "healing">> & {
   readonly stepped: (step: TraceStep) => void;
+  readonly ended: (outcome: RunOutcome) => void;
 };
 
 export function recordRun(
@@ -53,13 +54,13 @@ export function recordRun(
 ): RunRecording {
   const tracer = createCausalTracer(protocol.speaks);
   const recorder = createRunRecorder(createBlockIdentifier(script), options);
-  const { failure, digest, steps, time, idle } = runScript(script, protocol, {
+  const outcome = runScript(script, protocol, {
     crypto: options.crypto,
     observer: tracer.observer,
     witness: tracer.witness,
-    built(world) {
+    built(world, exemptions) {
       recorder.built(world);
-      options.observer?.built(world);
+      options.observer?.built(world, exemptions);
     },
     acted: () => options.observer?.acted(),
     healing: () => options.observer?.healing(),
@@ -81,6 +82,8 @@ export function recordRun(
       recorder.onNetworkFault(fault, cause);
     },
   });
+  options.observer?.ended(outcome);
+  const { failure, digest, steps, time, idle } = outcome;
   const recording = buildRunRecording(
     { script: printScript(script), digest, steps, time, failure },
     tracer,

@@ -57,7 +57,13 @@ export function explainFailure(
 }
 
 export function formatCausalTrace(
-  { sentences, verdict, finalState }: CausalTrace,
+  {
+    sentences,
+    verdict,
+    finalState,
+  }: Pick<CausalTrace, "verdict" | "finalState"> & {
+    readonly sentences: readonly Pick<CausalTraceLine, "time" | "text">[];
+  },
   failure: RunFailure,
 ): readonly string[] {
   const lines = [...sentences, { time: failure.time, text: verdict }];

@@ -14,6 +14,7 @@ import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import { currentBuild } from "../../../sim/cli/current-build.ts";
 import { decodeAddress, encodeAddress } from "../../../sim/playground/address.ts";
 import { LIMITS } from "../../../sim/playground/limits.ts";
+import { PLANTED_BUGS } from "../../../sim/playground/planted-bugs.ts";
 import { PRESETS } from "../../../sim/playground/presets.ts";
 import { formatProvenance } from "../../../sim/scenarios/script/provenance.ts";
 import { collectOutput } from "../../support/rig/child-processes.ts";
@@ -21,7 +22,7 @@ import { launchChromium } from "./chromium.ts";
 
 const BASE = "/docs/";
 const TIMEOUT_MS = 600_000;
-const DESKTOP = { name: "desktop", width: 1366, height: 860, scheme: "light" } as const;
+const DESKTOP = { name: "desktop", width: 1366, height: 768, scheme: "light" } as const;
 const PHONE = { name: "phone", width: 375, height: 740, scheme: "dark" } as const;
 const CONTENT_TYPES: Readonly<Record<string, string>> = {
   ".html": "text/html",
@@ -69,9 +70,14 @@ let chromium: Browser;
 let site = "";
 let directory = "";
 
-async function run(command: string, args: readonly string[], environment = process.env): Promise<string> {
+async function run(
+  command: string,
+  args: readonly string[],
+  environment = process.env,
+  expected = 0,
+): Promise<string> {
   const { status, stdout, stderr } = await collectOutput(spawn(command, args, { env: environment }));
-  expect(status, stdout + stderr).toBe(0);
+  expect(status, stdout + stderr).toBe(expected);
   return stdout + stderr;
 }
 
@@ -153,7 +159,7 @@ async function checkLayout(page: Page, name: string): Promise<void> {
       x: 0,
       y: 0,
       width: page.viewportSize()?.width ?? 0,
-      height: page.viewportSize()?.width === PHONE.width ? 1700 : 1000,
+      height: page.viewportSize()?.width === PHONE.width ? 2100 : 1300,
     };
     await page.screenshot({ path: join(screenshots, `playground-${name}.png`), fullPage: true, clip });
   }
@@ -165,7 +171,15 @@ async function expectEqualReplay(page: Page, press: Press = (each) => each.click
   const [download] = await Promise.all([page.waitForEvent("download"), press(control(page, "Save"))]);
   const file = join(directory, download.suggestedFilename());
   await download.saveAs(file);
-  const output = await run("npm", ["run", "--silent", "sim", "--", "run", file]);
+  const options =
+    (await textOf(page, ".command")).split(`${download.suggestedFilename()} `)[1]?.split(" ") ?? [];
+  const status = await page.locator(".state.violated").count();
+  const output = await run(
+    "npm",
+    ["run", "--silent", "sim", "--", "run", file, ...options],
+    process.env,
+    status,
+  );
   expect(/^digest ([0-9a-f]{32})$/m.exec(output)?.[1]).toBe(await textOf(page, ".digest"));
   expect(output).not.toMatch(/had no effect|was saved by/);
   expect((await readFile(file, "utf8")).split("\n")[0]).toBe(formatProvenance(currentBuild()));
@@ -188,7 +202,8 @@ test.each([DESKTOP, PHONE])(
       await control(page, title).click();
       await waitForRun(page);
       expect(await textOf(page, ".caption")).toBe(caption);
-      let tenths = { "Client dies": 76, Partition: 160, "New server": 150 }[title] ?? 50;
+      let tenths =
+        { "Client dies": 76, Partition: 160, "New server": 150, Canary: 70, "Bit rot": 60 }[title] ?? 50;
       // The slider refuses a time after the end, so this fails if no block is ever in flight.
       do await seek(page, tenths++ / 10);
       while ((await page.locator(".stage .block").count()) === 0);
@@ -242,7 +257,7 @@ test.each([
     expect(lines.slice(9)).toEqual([
       "at 20s cut n1 n2",
       "at 20s crash n3 disk=weak",
-      "at 20s upload c2 /site/current #2 files=48 bytes=100000 to n1",
+      "at 20s upload c2 /site/current #2 files=4 bytes=12000 to n1",
       "at 20s rate c2 up=4000 down=0",
       "at 40s join n4 peers=n1,n2,n3",
       "at 40s rate n4 up=4000 down=0",
@@ -257,6 +272,126 @@ test.each([
     const colleague = await openPlayground(screen, hash);
     expect(await textOf(colleague, ".digest")).toBe(await textOf(page, ".digest"));
     expect(await colleague.locator(".status-line.warning").count()).toBe(0);
+  },
+  TIMEOUT_MS,
+);
+
+async function seekToEnd(page: Page): Promise<void> {
+  const slider = page.getByRole("slider");
+  await slider.fill((await slider.getAttribute("max")) ?? "");
+}
+
+async function click(page: Page, name: string | RegExp): Promise<void> {
+  await control(page, name).click();
+  await waitForRun(page);
+}
+
+async function plant(page: Page, title: string): Promise<void> {
+  await page.getByRole("combobox", { name: "Planted bug" }).selectOption({ label: title });
+  await waitForRun(page);
+}
+
+test("an isolated server keeps the old version until its links return, and the controls fit the window", async () => {
+  const page = await openPlayground(DESKTOP);
+  for (const target of await page
+    .locator(".playground :is(.presets, .cluster, .side) :is(button, select):visible")
+    .all()) {
+    const box = await target.boundingBox();
+    expect(box.y + box.height).toBeLessThanOrEqual(DESKTOP.height);
+  }
+  await seekToEnd(page);
+  await click(page, "Isolate n3");
+  await click(page, "Deploy");
+  await seekToEnd(page);
+  expect(await textsOf(page, ".server .badge")).toEqual(["v2", "v2", "v1"]);
+  expect(await page.locator(".stage .link.cut:visible").count()).toBe(3);
+  await checkLayout(page, "desktop-isolated");
+  await click(page, "Heal the link between n2 and n3");
+  await seekToEnd(page);
+  expect(await textsOf(page, ".server .badge")).toEqual(["v2", "v2", "v2"]);
+  await control(page, "Heal the link between c2 and n3").waitFor();
+});
+
+test("on a phone, the page shows why a guarantee is excused, and why a client has failed", async () => {
+  const script =
+    "cluster 3\nat 1s upload c1 /site/current #1 to n1\nat 5s crash * disk=empty\nat 6s start *\nrun until 20s";
+  const page = await openPlayground(PHONE, encodeAddress(script));
+  await seekToEnd(page);
+  expect(await textsOf(page, ".state")).toEqual(["holds", "holds", "excused", "excused", "holds"]);
+  expect(await textOf(page, ".invariants")).toContain("A replaced or restored disk loses the versions");
+  await checkLayout(page, "phone-excused");
+  await click(page, "Canary");
+  await seekToEnd(page);
+  expect(await textOf(page, ".client-failure")).toMatch(/^c2 failed because .*canary_failed/);
+  await checkLayout(page, "phone-failed");
+});
+
+/** The steps of each bug's hint, with the seconds that a visitor waits between them. */
+const POWER_CUT = ["Deploy", 5, /^Server n1.*Cut the power$/];
+const MISSED_DEPLOYMENT = [/^Server n3.*Cut the power$/, "Deploy", 15, /^Server n3.*Start it$/];
+const HINTED_STEPS = {
+  exchange_not_synced: POWER_CUT,
+  files_not_synced: POWER_CUT,
+  promise_not_synced: POWER_CUT,
+  newest_offer_refused: MISSED_DEPLOYMENT,
+  caught_up_during_download: MISSED_DEPLOYMENT,
+};
+
+test.each(PLANTED_BUGS)(
+  "the hint leads to the bug $mutant, which the first preset alone does not show",
+  async ({ mutant, title }) => {
+    const page = await openPlayground(DESKTOP);
+    await plant(page, title);
+    await seekToEnd(page);
+    expect(await textsOf(page, ".state")).toEqual(Array(5).fill("holds"));
+    let seconds = 20;
+    for (const step of HINTED_STEPS[mutant])
+      await (typeof step === "number" ? seek(page, (seconds += step)) : click(page, step));
+    await seekToEnd(page);
+    expect(await textsOf(page, ".state")).toContain("violated");
+    await plant(page, "No planted bug");
+    await seekToEnd(page);
+    expect(await textsOf(page, ".state")).not.toContain("violated");
+  },
+  TIMEOUT_MS,
+);
+
+test.each(PLANTED_BUGS.map((bug, at) => ({ ...bug, screen: at % 2 === 0 ? DESKTOP : PHONE })))(
+  "on a $screen.name, Search finds the bug $mutant, Reduce shortens its script, and the address and the command line replay it",
+  async ({ mutant, title, screen }) => {
+    const page = await openPlayground(screen);
+    await plant(page, title);
+    await click(page, "Search");
+    expect(await textsOf(page, ".state")).toContain("violated");
+    const found = await textsOf(page, ".listing div");
+    await click(page, "Reduce");
+    expect((await textsOf(page, ".listing div")).length, found.join("\n")).toBeLessThan(found.length);
+    expect(await textsOf(page, ".state")).toContain("violated");
+    expect(await textOf(page, ".why")).toContain("Invariant violated");
+    await checkLayout(page, `${screen.name}-${mutant}`);
+    await expectEqualReplay(page);
+    const colleague = await openPlayground(screen, new URL(page.url()).hash);
+    expect(await textOf(colleague, ".digest")).toBe(await textOf(page, ".digest"));
+  },
+  TIMEOUT_MS,
+);
+
+test(
+  "a cancelled reduction keeps its best script",
+  async () => {
+    const noise = Array.from({ length: 40 }, (_, at) => `at ${at + 2}s rate n3 up=${1000 + at}\n`).join("");
+    const script = `cluster 6\n${noise}at 50s upload c1 /site/current #1 to n1\nat 51s crash * disk=weak\nrun until 60s`;
+    const page = await openPlayground(DESKTOP, encodeAddress(script, "files_not_synced"));
+    // The page itself cancels after the third run, so that the reduction cannot finish first.
+    await page.evaluate(`new MutationObserver((_, observer) => {
+    if (!document.querySelector(".status-line").textContent.includes("run 4")) return;
+    observer.disconnect();
+    document.querySelector(".status-line button").click();
+  }).observe(document.querySelector(".status-line"), { subtree: true, childList: true })`);
+    await click(page, "Reduce");
+    expect(await textOf(page, ".status-line")).toContain("keeps its best script");
+    expect((await textsOf(page, ".listing div")).length).toBeLessThan(40);
+    expect(await textsOf(page, ".state")).toContain("violated");
   },
   TIMEOUT_MS,
 );
@@ -288,7 +423,7 @@ test("the largest cluster with three clients fits a phone", async () => {
     encodeAddress(`cluster 6\ncut n1 n4\n${uploads.join("")}run until 9s`),
   );
   await seek(page, 1.5);
-  expect(await page.locator(".stage button:visible").count()).toBe(6 + 15 + 3);
+  expect(await page.locator(".stage button:visible").count()).toBe(6 + 15 + 3 + 6);
   await checkLayout(page, "phone-largest");
   await control(page, /^Client c2.*Kill it$/).tap();
   await waitForRun(page);
@@ -347,6 +482,7 @@ test.each([
   [encodeAddress("upload c1 /site/current #1 bytes=1000000000 to n1"), "needs 1000000000 bytes in one file"],
   [encodeAddress("run until 999999999s"), "needs 999999999 simulated seconds"],
   [encodeAddress("<img/src=missing.png>"), "Line 1: <img/src=missing.png> is not a verb"],
+  [encodeAddress("cluster 3", "reported_early"), "names a bug that the playground does not have"],
   ["#script=cluster+3%", "The script in this address is damaged"],
 ])(
   "refuses the address %s without starting a worker, and still offers the presets",

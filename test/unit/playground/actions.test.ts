@@ -30,11 +30,13 @@ function scriptOf(text: string): Script {
 }
 
 test.each<[Action, string[]]>([
-  [{ kind: "deploy" }, ["upload c2 /site/current #5 files=48 bytes=100000 to n2", "rate c2 up=4000 down=0"]],
+  [{ kind: "deploy" }, ["upload c2 /site/current #5 files=4 bytes=12000 to n2", "rate c2 up=4000 down=0"]],
   [{ kind: "add_server" }, ["join n4 peers=n1,n2,n3", "rate n4 up=4000 down=0", "dns * peers=n1,n2,n3,n4"]],
   [{ kind: "heal_all" }, ["heal", "start n1", "resume n3"]],
   [{ kind: "toggle_power", host: "n1" }, ["start n1"]],
   [{ kind: "toggle_power", host: "n2" }, ["crash n2"]],
+  [{ kind: "toggle_isolation", host: "n2" }, ["cut n2 *"]],
+  [{ kind: "toggle_isolation", host: "n3" }, ["heal n3 *"]],
   [{ kind: "kill_client", host: "c1" }, ["crash c1"]],
   [{ kind: "toggle_link", pair: ["n1", "n2"] }, ["cut n1 n2"]],
   [{ kind: "toggle_link", pair: ["n1", "n3"] }, ["heal n1 n3"]],
@@ -56,6 +58,17 @@ test("an action in the past replaces later lines and expectations, and keeps a l
     at: 1_000_000,
     dropped: 2,
   });
+});
+
+test("a new client has the cut links of the last one, and avoids their servers", () => {
+  const frame = {
+    ...FRAME,
+    servers: ["n1", "n2"].map((name) => server(name, "up")),
+    clients: [{ name: "c1", version: 4, status: "done" }],
+    cuts: [["c1", "n1"]],
+  };
+  const { text } = appendAction(scriptOf(HEAD + PAST), 2_000_000, frame, { kind: "deploy" });
+  expect(text).toMatch(/^at 2s cut c2 n1\nat 2s upload c2 .* to n2$/m);
 });
 
 test("heals one link of a cut with a wildcard by cutting the others again", () => {

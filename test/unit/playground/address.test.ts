@@ -11,6 +11,8 @@ test("any text survives a round trip through a URL", () => {
         const text = `upload #1 +5ms 100% *>*\n${rest}`;
         const { hash } = new URL(encodeAddress(text), "http://localhost/playground.html");
         expect(decodeAddress(hash)).toEqual({ kind: "script", text });
+        const withBug = encodeAddress(`${text}&bug=b`, "a");
+        expect(decodeAddress(withBug)).toEqual({ kind: "script", text: `${text}&bug=b`, bug: "a" });
       },
     ),
     { seed: 1 },

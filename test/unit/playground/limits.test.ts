@@ -14,7 +14,7 @@ test.each([
   ["8001 characters", "/".repeat(8_000), "/".repeat(8_001)],
   ["7 servers", "cluster 6", "cluster 7"],
   ["7 servers", "cluster 5\njoin n6 peers=n1", "cluster 6\nwhen n1 running join n7 peers=n1"],
-  ["11 uploads", upload("").repeat(10), upload("").repeat(11)],
+  ["21 uploads", upload("").repeat(20), upload("").repeat(21)],
   ["51 files in one upload", upload("files=50"), `when n1 running ${upload("files=51")}`],
   ["200001 bytes in one file", upload("files=0 bytes=200000"), upload("files=0 bytes=200001")],
   [
@@ -33,6 +33,7 @@ test.each([
   ["sync c1 /site/a #1 paths=1000 to n1", "does not run the verb sync"],
   ["when n1 running change c1 /site/current #1 bytes=100000000 to n1", "does not run the verb change"],
   ["cluster 3 beside=1000", "allows only the cluster options"],
+  ["cluster 3 scrubEveryMs=1000 scrubBlocks=1", "allows only the cluster options"],
   ["upload c1 /site/other #1 to n1", "shows only uploads to /site/current"],
   ["join c1 peers=n1", "needs servers named n1 to n9"],
   ["upload n7 /site/current #1 to n1", "clients named c1 to c99"],
