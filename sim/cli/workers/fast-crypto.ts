@@ -3,10 +3,10 @@
  * They return the same results as the kernel's portable code, but are many times faster.
  */
 import { createHash, createPrivateKey, createPublicKey, type KeyObject, sign, verify } from "node:crypto";
-import { createBLAKE2b } from "hash-wasm";
 import type { PublicKey } from "../../../kernel/signatures/public-key.ts";
 import { fromHex, toHex } from "../../../kernel/core/base/text.ts";
-import { PORTABLE_PRIMITIVES, type CryptoPrimitives } from "../../world/determinism/cached-crypto.ts";
+import type { CryptoPrimitives } from "../../world/determinism/cached-crypto.ts";
+import { createFastBlake2b } from "./fast-blake2b.ts";
 
 const SIGNATURE_BYTES = 64;
 /** The PKCS #8 prefix that precedes a 32-byte Ed25519 secret key (RFC 8410, section 7). */
@@ -14,7 +14,7 @@ const PKCS8_PREFIX = fromHex("302e020100300506032b657004220420");
 const CACHED_KEYS_MAX = 1_000;
 
 export async function createFastCrypto(): Promise<CryptoPrimitives> {
-  const blake2b = await fastBlake2b();
+  const blake2b = await createFastBlake2b();
   const publicKey = cachedKeys((hex) => {
     const x = Buffer.from(hex, "hex").toString("base64url");
     return createPublicKey({ key: { kty: "OKP", crv: "Ed25519", x }, format: "jwk" });
@@ -43,15 +43,6 @@ function cachedKeys(create: (hex: string) => KeyObject): (hex: string) => KeyObj
     keys.set(hex, key);
     return key;
   };
-}
-
-/**
- * Uses WebAssembly for BLAKE2b, or the portable code if Node.js runs without a JIT compiler and so has no WebAssembly.
- */
-async function fastBlake2b(): Promise<CryptoPrimitives["blake2b"]> {
-  if (!("WebAssembly" in globalThis)) return (bytes) => PORTABLE_PRIMITIVES.blake2b(bytes);
-  const hasher = await createBLAKE2b(256);
-  return (bytes) => hasher.init().update(bytes).digest("binary");
 }
 
 /** Copies a `Buffer` into a plain `Uint8Array`, the only byte type that the kernel uses. */

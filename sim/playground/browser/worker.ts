@@ -1,6 +1,6 @@
 /** Entry point of the playground's web worker, which plays a script, searches for a failure or reduces one. */
-import { createBLAKE2b } from "hash-wasm";
 import { setActiveMutants } from "../../cli/mutation/active-mutants.ts";
+import { createFastBlake2b } from "../../cli/workers/fast-blake2b.ts";
 import { recordInBrowser } from "../../reports/recording/browser-run.ts";
 import { type Crypto, createCrypto, PORTABLE_PRIMITIVES } from "../../world/determinism/cached-crypto.ts";
 import { checkScript } from "../limits.ts";
@@ -8,15 +8,7 @@ import { recordScene } from "../record-scene.ts";
 import { reduceFailure, searchForFailure } from "../search.ts";
 import type { WorkerMessage, WorkerRequest } from "./worker-client.ts";
 
-/** A browser's strictest mode has no WebAssembly. */
-const loading: Promise<Crypto> = createBLAKE2b(256).then(
-  (hasher) =>
-    createCrypto({
-      ...PORTABLE_PRIMITIVES,
-      blake2b: (bytes) => hasher.init().update(bytes).digest("binary"),
-    }),
-  () => createCrypto(),
-);
+const loading = createFastBlake2b().then((blake2b) => createCrypto({ ...PORTABLE_PRIMITIVES, blake2b }));
 
 function post(message: WorkerMessage): void {
   postMessage(message);
