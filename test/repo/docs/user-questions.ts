@@ -11,7 +11,7 @@ export const USER_QUESTIONS: readonly UserQuestion[] = [
   ["How much memory does a server need?", "docs/performance.md#size-a-server", /512 MiB/],
   ["When may a new server receive traffic?", "docs/cluster.md#add-a-server", /`\/caught-up`/],
   ["Does removing a server from peers.txt lock it out?", "docs/cluster.md#retire-a-server", /does not revoke its access/],
-  ["Can I unpack a backup over a server's data?", "docs/cluster.md#back-up-and-restore", /Never extract a backup over existing data/],
+  ["Can I unpack a backup over a server's data?", "docs/recovery.md#back-up-and-restore", /Never extract a backup over existing data/],
   ["What must I change before I return to 1.0.0-alpha.2?", "docs/migrate.md#downgrades", /Remove `mtime-step`/],
   ["What do I do about a stolen deploy key?", "docs/security.md#revoke-a-deploy-key", /Do not add a stolen key to `retired-keys\/`/],
   ["Why does edit hang although sync works?", "docs/troubleshooting.md#conditional-changes-are-blocked", /ciruela voters list/],

@@ -43,7 +43,7 @@ export const FURTHER_QUERIES: readonly SearchQuery[] = [
 /** Queries that must find one particular section or entry. */
 // biome-ignore format: a table
 export const SECTION_QUERIES: readonly SearchQuery[] = [
-  ["server lost its database", "docs/cluster.md#recover-from-a-lost-database"],
+  ["server lost its database", "docs/recovery.md#recover-from-a-lost-database"],
   ["how much RAM does a server need", "docs/performance.md#memory-ram"],
   ["write my own adapter", "docs/dev/plug-ins.md#write-your-own-transport-adapter"],
   ["add an invariant", "docs/dev/plug-ins.md#add-an-invariant"],

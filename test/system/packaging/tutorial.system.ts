@@ -1,6 +1,6 @@
 /**
  * Follows `docs/tutorial.md` as printed, on three Debian machines under systemd-nspawn. The resulting cluster then runs
- * the restore procedures of `docs/cluster.md`. Requires root and a Debian mirror.
+ * the restore procedures of `docs/recovery.md`. Requires root and a Debian mirror.
  */
 import { readFileSync } from "node:fs";
 import { afterAll, beforeAll, expect, test } from "vitest";
@@ -37,9 +37,9 @@ test("each command prints the documented output, and the result is a closed clus
 test("the restore procedures recover a deleted path and a whole cluster, also on mount points", {
   timeout: TIMEOUT_MS,
 }, async () => {
-  const manual = readFileSync("docs/cluster.md", "utf8");
+  const manual = readFileSync("docs/recovery.md", "utf8");
   const [backUp, recoverPath, stop, replaceData, replaceConfiguration, start] = parseMarkdown(
-    "docs/cluster.md",
+    "docs/recovery.md",
     manual.slice(manual.indexOf("## Back up and restore")),
   ).code.flatMap(({ language, text }) => (language === "sh" ? [text] : []));
   const runSteps = (n: number, ...steps: readonly (string | undefined)[]) => network.on(n, steps.join("\n"));
