@@ -11,10 +11,11 @@ import { PLANTED_BUGS, type SwitchedBug } from "../../sim/playground/planted-bug
 const switches = createMutantSwitches(PLANTED_BUGS.map(({ mutant }) => readMutant(mutant)));
 
 export const SWITCHED_BUGS: readonly SwitchedBug[] = PLANTED_BUGS.map((bug) => {
-  const { versions, fixed } = switches.settingOf([readMutant(bug.mutant)]);
+  const mutant = readMutant(bug.mutant);
+  const { versions, fixed } = switches.settingOf([mutant]);
   if (fixed.length > 0)
     throw new Error(`${bug.mutant} changes more than one function, so it cannot be switched`);
-  return { ...bug, versions };
+  return { ...bug, effect: mutant.why.replaceAll("`", ""), versions };
 });
 
 /** @param repository the directory to which the mutants' file names are relative */

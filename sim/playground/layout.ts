@@ -11,8 +11,9 @@ const SMALLEST_STAGES = [
   { width: 420, height: 364, serverWidth: 96 },
 ];
 const [SERVER_HEIGHT, CLIENT_WIDTH, CLIENT_HEIGHT, CONTROL_SIZE] = [56, 104, 50, 26];
-/** The positions that a control may take along its link, from the middle outwards. */
-const SHARES = Array.from({ length: 91 }, (_, at) => 0.5 + ((at % 2 === 0 ? at : -at - 1) / 2) * 0.01);
+/** The positions that a control may take along its link. A client's links cross the others, so theirs prefer the server's end. */
+const SHARES = Array.from({ length: 91 }, (_, at) => (5 + at) / 100);
+const PREFERRED_SHARES = { server: 0.5, client: 0.68 };
 const GRID = Array.from(
   { length: 31 * 31 },
   (_, at): Point => ({ x: 5 + 3 * (at % 31), y: 5 + 3 * Math.floor(at / 31) }),
@@ -36,7 +37,7 @@ export function placeHosts(frame: Frame): ReadonlyMap<string, Point> {
 
 /**
  * Places a control on each link between servers, and on each link of the latest client. Short links choose first, and each
- * takes the position nearest to its middle at which it covers nothing. If there is none, the link makes the shortest detour.
+ * takes the position nearest to the preferred one at which it covers nothing. If there is none, the link makes the shortest detour.
  */
 export function placeControls(frame: Frame): ReadonlyMap<HostPair, Point> {
   const hosts = placeHosts(frame);
@@ -69,8 +70,10 @@ export function placeControls(frame: Frame): ReadonlyMap<HostPair, Point> {
 
   for (const { pair, from, to } of links.toSorted((a, b) => a.length - b.length)) {
     const lengthVia = (point: Point): number => distance(from, point) + distance(point, to);
+    const preferred = PREFERRED_SHARES[isServer(pair[0]) ? "server" : "client"];
+    const shares = SHARES.toSorted((a, b) => Math.abs(a - preferred) - Math.abs(b - preferred));
     const place =
-      SHARES.map((share) => between(from, to, share)).find(isFree) ??
+      shares.map((share) => between(from, to, share)).find(isFree) ??
       GRID.toSorted((a, b) => lengthVia(a) - lengthVia(b)).find(isFree) ??
       RING;
     places.set(pair, place);

@@ -11,33 +11,37 @@ export type PlantedBug = {
   readonly hint: string;
 };
 
-/** `versions` selects the bug in the worker's bundle, as in `sim/cli/mutation/active-mutants.ts`. */
-export type SwitchedBug = PlantedBug & { readonly versions: readonly number[] };
+export type SwitchedBug = PlantedBug & {
+  /** The comment of the mutant's file, which says what goes wrong. */
+  readonly effect: string;
+  /** Selects the bug in the worker's bundle, as in `sim/cli/mutation/active-mutants.ts`. */
+  readonly versions: readonly number[];
+};
 
 export const PLANTED_BUGS: readonly PlantedBug[] = [
   {
     mutant: "exchange_not_synced",
     title: "Confirm before the flush",
-    hint: "Deploy, and then cut the power of each server. Some may be lucky.",
+    hint: "Press Deploy, wait until the servers have switched, and cut their power. Some may be lucky.",
   },
   {
     mutant: "files_not_synced",
     title: "Switch to unflushed files",
-    hint: "Deploy, and then cut a server's power.",
+    hint: "Press Deploy, wait until a server has switched, and cut its power.",
   },
   {
     mutant: "promise_not_synced",
     title: "Leave the database unflushed",
-    hint: "Deploy, and then cut a server's power.",
+    hint: "Press Deploy, wait until a server has switched, and cut its power.",
   },
   {
     mutant: "newest_offer_refused",
     title: "Never catch up",
-    hint: "Cut a server's power, deploy, and start the server again.",
+    hint: "Cut a server's power, press Deploy, wait until the others have switched, and start it again.",
   },
   {
     mutant: "caught_up_during_download",
     title: "Report ready too early",
-    hint: "Cut a server's power, deploy, and start the server again.",
+    hint: "Cut a server's power, press Deploy, wait until the others have switched, and start it again.",
   },
 ];

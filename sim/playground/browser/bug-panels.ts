@@ -1,5 +1,6 @@
 /** The panel that plants a bug and searches for it, and the panel that explains a violation. */
 import { h, setChildren } from "../../../adapters/daemon/dashboard/browser/components/dom.ts";
+import { button } from "../../reports/html/elements.ts";
 import type { SwitchedBug } from "../planted-bugs.ts";
 import { actionButton, setText } from "./elements.ts";
 import { isBusy, type Player, type PlayerState, type Run } from "./player.ts";
@@ -13,6 +14,14 @@ function canReduce(state: PlayerState): boolean {
   return !isBusy(state) && failure !== null && failure.code !== "expectation_failed";
 }
 
+function describeNextStep(state: PlayerState): string {
+  const { bug, search } = state;
+  if (search !== null)
+    return `${search.kind === "search" ? "Searching" : "Reducing"}: run ${search.runs + 1}…`;
+  if (bug === null) return NO_BUG_HINT;
+  return `${bug.effect} ${canReduce(state) ? "This run shows it: press Reduce, and read Why below." : `${bug.hint} Or press Search.`}`;
+}
+
 export function createBugPanel(player: Player, bugs: readonly SwitchedBug[]): HTMLElement {
   const choice = h(
     "select",
@@ -21,10 +30,14 @@ export function createBugPanel(player: Player, bugs: readonly SwitchedBug[]): HT
     ...bugs.map(({ mutant, title }) => h("option", { value: mutant }, title)),
   );
   const hint = h("p", { class: "hint" });
-  player.onChange(({ bug }) => {
+  const cancel = button(() => player.cancel(), "Cancel");
+  const reduce = actionButton(player, "Reduce", canReduce, () => player.reduce());
+  player.onChange((state) => {
+    const { bug } = state;
+    cancel.hidden = state.search === null;
     // Assigning the value would close the open list in some browsers.
     if (choice.value !== (bug?.mutant ?? "")) choice.value = bug?.mutant ?? "";
-    setText(hint, bug === null ? NO_BUG_HINT : `${bug.hint} Or press Search.`);
+    setText(hint, describeNextStep(state));
   });
   const search = (): void => player.search(Math.floor(Math.random() * SEEDS));
   return h(
@@ -35,7 +48,8 @@ export function createBugPanel(player: Player, bugs: readonly SwitchedBug[]): HT
       { class: "buttons" },
       choice,
       actionButton(player, "Search", (state) => !isBusy(state), search),
-      actionButton(player, "Reduce", canReduce, () => player.reduce()),
+      reduce,
+      cancel,
     ),
     hint,
   );

@@ -1,9 +1,9 @@
 /** Lists the state of the invariants at the current moment, and the verdict on the whole run. */
 import { h, setChildren } from "../../../adapters/daemon/dashboard/browser/components/dom.ts";
 import { type InvariantStatus, invariantsAt } from "../invariant-status.ts";
-import type { Scene } from "../scene.ts";
+import { endOf } from "../limits.ts";
 import { formatSeconds, setText } from "./elements.ts";
-import type { Player } from "./player.ts";
+import type { Player, Run } from "./player.ts";
 
 export function createInvariantsPanel(player: Player): HTMLElement {
   const [list, verdict] = [h("ul", { class: "invariants" }), h("p", { class: "verdict" })];
@@ -14,7 +14,7 @@ export function createInvariantsPanel(player: Player): HTMLElement {
     const states = JSON.stringify(invariants);
     if (states !== drawn) setChildren(list, ...invariants.map(drawInvariant));
     drawn = states;
-    setText(verdict, describeVerdict(run.scene));
+    setText(verdict, describeVerdict(run, time));
     verdict.classList.toggle("violated", run.scene.failure !== null);
   });
   return h(
@@ -38,10 +38,15 @@ function drawInvariant({ name, meaning, state, excuses }: InvariantStatus): HTML
   );
 }
 
-function describeVerdict({ failure, verdict, steps }: Scene): string {
-  if (failure?.code === "expectation_failed")
-    return `At ${formatSeconds(failure.time)}, an expect line of your script is not met: ${failure.detail.replace(/^\w+: /, "")}`;
-  if (failure !== null)
-    return `At ${formatSeconds(failure.time)}: ${verdict}. The panel Why lists the events before it.`;
-  return `No violation in ${steps} events. After the last line, the simulator heals all faults and checks that the servers converge.`;
+/** The list describes the moment on display, but the verdict covers the whole run. */
+function describeVerdict({ script, scene }: Run, time: number): string {
+  const { failure, verdict, steps, end } = scene;
+  if (failure === null)
+    return `No violation in ${steps} events. After the last line, the simulator heals all faults and checks that the servers converge.`;
+  const when = `${time < end ? "Later, at" : "At"} ${formatSeconds(failure.time)}`;
+  if (failure.code === "expectation_failed")
+    return `${when}, an expect line of your script is not met: ${failure.detail.replace(/^\w+: /, "")}`;
+  const phase =
+    failure.time < endOf(script) ? "" : ", when the script has ended and the simulator has healed all faults";
+  return `${when}${phase}: ${verdict.replaceAll("`", "")}.`;
 }

@@ -14,7 +14,7 @@ import {
 } from "../../scenarios/script/provenance.ts";
 import { printScript, type Script } from "../../scenarios/script/script.ts";
 import { type Action, appendAction, extendScript } from "../actions.ts";
-import { checkScript, LIMITS, withRemedy } from "../limits.ts";
+import { checkScript, endOf, LIMITS, withRemedy } from "../limits.ts";
 import type { SwitchedBug } from "../planted-bugs.ts";
 import { frameAt, type Scene } from "../scene.ts";
 import type { SearchProgress } from "../search.ts";
@@ -69,6 +69,7 @@ export type Player = {
 };
 
 const HISTORY_MAX = 20;
+const ENDED_MESSAGE = "The violation has ended this run. Move the slider back, or press Undo.";
 const TIMEOUT_MESSAGE = withRemedy(`The run was stopped after ${LIMITS.wallSeconds} seconds`);
 
 /** @param autoplays whether a script starts to play when it is opened */
@@ -171,6 +172,14 @@ export function createPlayer(simulator: Simulator, build: Build, autoplays: bool
     },
     act(action) {
       if (state.run === null || (state.pending !== null && state.pending === opened)) return;
+      const { failure } = state.run.scene;
+      if (
+        state.pending === null &&
+        failure !== null &&
+        failure.time <= state.time &&
+        failure.time < endOf(state.run.script)
+      )
+        return set({ notice: { kind: "warning", text: ENDED_MESSAGE } });
       const frame = frameAt(state.run.scene.frames, state.time);
       const { text, at, dropped } = appendAction(
         state.pending ?? state.run.script,
@@ -211,7 +220,7 @@ function describeEnd({ kind, runs, script }: Search, isComplete: boolean): strin
   const count = runs === 1 ? "1 run" : `${runs} runs`;
   if (kind === "search")
     return script === null
-      ? `The search found no violation in ${count}.`
+      ? `The search was stopped after ${count}, and has found no violation.`
       : `The search found a violation in ${count}. Press Reduce to shorten the script.`;
   if (isComplete) return `After ${count}, the violation needs every line that is left.`;
   return `The reduction was stopped after ${count}, and keeps its best script. Press Reduce to continue.`;

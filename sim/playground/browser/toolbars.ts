@@ -9,6 +9,7 @@ import { type Frame, frameAt, isIsolated } from "../scene.ts";
 import { actionButton, setText } from "./elements.ts";
 import { isBusy, type Player, type PlayerState } from "./player.ts";
 
+const INSTRUCTION = "Click a server to cut its power, the scissors to cut a link, or the client to kill it.";
 const OWN_CAPTION = "Your own script. Its faults last until you heal them.";
 
 export function createPresetBar(player: Player): HTMLElement {
@@ -88,19 +89,11 @@ export function createStatusLine(player: Player): HTMLElement {
   const cancel = button(() => player.cancel(), "Cancel");
   const element = h("div", {}, text, cancel);
   player.onChange((state) => {
-    setText(text, state.notice?.text ?? describeWork(state));
+    setText(text, state.notice?.text ?? (isBusy(state) ? "Simulating…" : INSTRUCTION));
     element.className = `status-line ${state.notice?.kind ?? ""}`;
-    cancel.hidden = !isBusy(state);
+    cancel.hidden = state.pending === null;
   });
   return element;
-}
-
-function describeWork({ pending, search }: PlayerState): string {
-  if (search !== null)
-    return `${search.kind === "search" ? "Searching" : "Reducing"}: run ${search.runs + 1}…`;
-  return pending === null
-    ? "Click a server to cut its power, the scissors to cut a link, or the client to kill it."
-    : "Simulating…";
 }
 
 /** The reason for which the latest client has failed takes the place of the legend. */

@@ -384,10 +384,10 @@ test(
     const page = await openPlayground(DESKTOP, encodeAddress(script, "files_not_synced"));
     // The page itself cancels after the third run, so that the reduction cannot finish first.
     await page.evaluate(`new MutationObserver((_, observer) => {
-    if (!document.querySelector(".status-line").textContent.includes("run 4")) return;
+    if (!document.querySelector(".hint").textContent.includes("run 4")) return;
     observer.disconnect();
-    document.querySelector(".status-line button").click();
-  }).observe(document.querySelector(".status-line"), { subtree: true, childList: true })`);
+    document.querySelector(".bugs button:last-child").click();
+  }).observe(document.querySelector(".hint"), { subtree: true, childList: true })`);
     await click(page, "Reduce");
     expect(await textOf(page, ".status-line")).toContain("keeps its best script");
     expect((await textsOf(page, ".listing div")).length).toBeLessThan(40);
