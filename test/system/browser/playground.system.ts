@@ -376,11 +376,21 @@ test.each(PLANTED_BUGS.map((bug, at) => ({ ...bug, screen: at % 2 === 0 ? DESKTO
   TIMEOUT_MS,
 );
 
+test("an action after a violation changes nothing, and says why", async () => {
+  const script = "cluster 1\nat 1s upload c1 /site/current #1 bytes=200 to n1\nat 3s crash n1\nrun until 9s";
+  const page = await openPlayground(DESKTOP, encodeAddress(script, "files_not_synced"));
+  expect(await textOf(page, ".verdict")).toMatch(/^Later, at 3\.0 s: Invariant violated/);
+  await seekToEnd(page);
+  await click(page, "Deploy");
+  expect(await textOf(page, ".status-line")).toContain("The violation has ended this run");
+  expect(await textOf(page, ".listing")).not.toContain("c2");
+});
+
 test(
   "a cancelled reduction keeps its best script",
   async () => {
     const noise = Array.from({ length: 40 }, (_, at) => `at ${at + 2}s rate n3 up=${1000 + at}\n`).join("");
-    const script = `cluster 6\n${noise}at 50s upload c1 /site/current #1 to n1\nat 51s crash * disk=weak\nrun until 60s`;
+    const script = `cluster 6\n${noise}at 50s upload c1 /site/current #1 bytes=200 to n1\nat 51s crash * disk=weak\nrun until 60s`;
     const page = await openPlayground(DESKTOP, encodeAddress(script, "files_not_synced"));
     // The page itself cancels after the third run, so that the reduction cannot finish first.
     await page.evaluate(`new MutationObserver((_, observer) => {
