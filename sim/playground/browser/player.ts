@@ -20,7 +20,7 @@ import { frameAt, type Scene } from "../scene.ts";
 import type { SearchProgress } from "../search.ts";
 import type { Simulator, WorkerRequest } from "./worker-client.ts";
 
-/** What the site's build has put into the worker. */
+/** The commit of the site, and the bugs that its worker contains. */
 export type Site = { readonly build: Build; readonly bugs: readonly SwitchedBug[] };
 
 /** `text` is the printed script, which names this build. */

@@ -211,7 +211,9 @@ test.each([DESKTOP, PHONE])(
       await checkLayout(page, `${screen.name}-${title.toLowerCase().replace(" ", "-")}`);
       await control(page, "Play").click();
       await control(page, "Continue").waitFor();
-      expect(await textsOf(page, ".server .badge")).toEqual(Array(title === "New server" ? 4 : 3).fill("v1"));
+      expect(await textsOf(page, ".server:visible .badge")).toEqual(
+        Array(title === "New server" ? 4 : 3).fill("v1"),
+      );
       expect(await textsOf(page, ".state")).toEqual(Array(5).fill("holds"));
       await expectEqualReplay(page);
       await seek(page, 0);
