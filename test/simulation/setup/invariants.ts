@@ -53,7 +53,9 @@ function removedItems(observation: Observation): readonly Item[] {
     args.includes("--overwrite") ||
     tree.lines.get(name) !== intent.removals.get(name)?.line ||
     isAddedByCommit(intent, name, checkout) ||
-    (!head.tree.lines.has(name) && head.log.some((each) => each.tree.lines.has(name)));
+    (!head.tree.lines.has(name) && head.log.some((each) => each.tree.lines.has(name))) ||
+    // As for a key, an uncommitted line beside an applied.json that knows of the removal is the very edit that adds it again.
+    (!head.tree.lines.has(name) && tree.applied.at >= (intent.removals.get(name)?.at ?? Infinity));
   const isRequested = (item: Item): boolean =>
     isGrant(item)
       ? asksToRestore(intent, item, observation)

@@ -189,6 +189,19 @@ const SCENARIOS: Readonly<Record<string, string>> = {
   "a restoration misses the server on which its revocation was killed": `cluster 3
     bob remove k1 master.key; bob commit; bob setup --yes kill=3:02300; down web1; bob add k1 master.key
     bob setup --yes twice`,
+  "a pull that keeps the own applied.json does not add a removed server": `cluster 1
+    bob setup root@web5; alice setup; alice commit; alice push; bob delist web5; bob setup y
+    bob pull ours; bob setup --yes`,
+  "an uncommitted line with a colleague's applied.json adds its server again": `cluster 1
+    alice setup root@web3; bob setup; bob delist web3; bob setup y; bob commit; bob merge
+    alice rebase theirs; alice setup --yes`,
+  "a server that joins by name stays, although its line was deleted before": `cluster 2
+    bob delist web1; bob commit; bob setup y; bob revert 2; bob merge; alice rebase; alice delist web1
+    alice setup root@web1; alice setup --yes`,
+  "a revert restores no key through the applied.json of a killed run": `cluster 1
+    bob add k3 master.key; bob commit; bob merge; ci 0; alice rebase; alice remove k3 master.key
+    alice setup y; alice commit; alice add k1 keys/team.key; alice setup --yes kill=1:33333; alice commit
+    alice merge; alice revert 2; alice push; ci 0`,
   ...Object.fromEntries(
     ["merge; ci 0", "merge ours; ci 0", "merge ours; ci 0 shallow", "squash; ci 0"].map((ending) => [
       `a branch that has adopted a server does not undo its removal: ${ending}`,

@@ -87,8 +87,11 @@ export function resolveCheckout(
   const grants = [...new Set([...baseline.grants, ...grantsIn(sourceOf(recorded))])];
   const hidden =
     history?.ignored.filter((name) => !history.commits.some((each) => each.source.has(name))) ?? [];
-  const revoked = revokedGrantsOf(records, isCurrent ? [applied] : []).filter(
-    (each) => fileOf(each) !== PEERS_NAME,
+  // A newer applied.json continues an interrupted restoration. For a committed key, a revert may have removed the record instead.
+  const unrestored = revokedGrantsOf(records, isCurrent ? [applied] : []);
+  const committed = tip === undefined ? [] : grantsIn(tip.source);
+  const revoked = revokedGrantsOf(records).filter(
+    (each) => fileOf(each) !== PEERS_NAME && (unrestored.includes(each) || committed.includes(each)),
   );
   const list = resolveServerList(directory, history, members);
   const deleted = list.servers
@@ -121,7 +124,7 @@ export function resolveCheckout(
     restorable: isCurrent
       ? grantsIn(source).filter(
           (grant) =>
-            !(tip && grantsIn(tip.source).includes(grant)) &&
+            !committed.includes(grant) &&
             revoked.every((each) => idOf(each) !== idOf(grant) || applied.revoked.includes(each)),
         )
       : [],

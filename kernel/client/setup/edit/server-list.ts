@@ -158,6 +158,7 @@ export function resolveServerList(
       recordsJoin(commit, address, history) &&
       !hasSeen(commit, removal, history) &&
       !earlier.some((each) => ends(removal, each));
+    const isEnded = addition !== undefined && removals.some((each) => isCut || ends(each, addition));
     return {
       isApplied: entryIn(applied, address) !== undefined,
       isSeen: removals.every((each) => baseline.removals.includes(each)),
@@ -174,16 +175,16 @@ export function resolveServerList(
         ) === true,
       addition,
       isAddedAgain: earlier.length > 0,
-      isSpent:
-        addition !== undefined &&
-        removals.some((each) => isCut || ends(each, addition) || isOvertaken(each, addition)),
+      isEnded,
+      isSpent: isEnded || (addition !== undefined && removals.some((each) => isOvertaken(each, addition))),
     };
   };
   const isAdded = ({ address }: ServerEntry): boolean => {
-    const { isApplied, isSeen, isSeenInCommit, addition, isAddedAgain, isSpent } = factsOf(address);
+    const { isApplied, isSeen, isSeenInCommit, addition, isAddedAgain, isEnded, isSpent } = factsOf(address);
     if (entryIn(history?.commits[0].servers, address) === undefined)
       return !isApplied || (addition !== undefined && !isSeen);
-    if (isSpent) return !isApplied && isSeen && !isSeenInCommit;
+    // If the removal did not know the commit, a pull may have brought its line and kept the checkout's own applied.json.
+    if (isSpent) return isEnded && !isApplied && isSeen && !isSeenInCommit;
     // A merge can combine a new line with the applied.json of an earlier one, which has been removed since.
     const isNewLine = !isSeen && addition !== undefined && !isAppliedIn(addition, address);
     return !isApplied || isAddedAgain || isNewLine;

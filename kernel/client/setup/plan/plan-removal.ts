@@ -94,7 +94,7 @@ export function planServerList(draft: Draft, addresses: readonly string[], serve
   )
     return;
   const unreached = draft.roster.dead.filter(({ isReached }) => !isReached).map(({ address }) => address);
-  const { baseline } = draft.checkout;
+  const { baseline, servers: listed } = draft.checkout;
   const leaving = findUnfinishedRemovals(draft.roster.members).filter((each) => addresses.includes(each));
   const removals = selectOwnRemovals(
     draft.checkout,
@@ -102,10 +102,17 @@ export function planServerList(draft: Draft, addresses: readonly string[], serve
     addresses,
     leaving,
   );
+  // A server that joins by name gets its line back, because a pending deletion would remove it again.
+  const named = scheduled(draft, "finish_join")
+    .flatMap((step) => step.servers)
+    .filter(({ isNamed, address }) => isNamed && !listed.some((each) => each.address === address));
+  const earlier = baseline.servers.filter(
+    (each) => !named.some(({ address }) => address === parseEntry(each).address),
+  );
   draft.steps.push({
     kind: "save_servers",
     servers,
-    before: { servers: baseline.servers, removals },
+    before: { servers: earlier, removals },
     addresses,
     unreached,
   });
