@@ -2,7 +2,7 @@
  * The catalog of a server's log events, each with its level and fields.
  *
  * Every log line is type-checked against this table, so logging an unknown event does not compile.
- * `docs/reference/server.md` is generated from it.
+ * `docs/reference/log-events.md` is generated from it.
  */
 
 /** The structured fields of a log line or trace event. */

@@ -25,12 +25,12 @@ const COMMON_USAGE = "[options] [--] [HOST...]";
 const EXPLAINED_IN: Readonly<Partial<Record<string, string>>> = {
   approve:
     "[Require a second person](../teams.md#require-a-second-person) and [Policies](records.md#policies)",
-  cat: "[Inspect a deployment](../deploy.md#inspect-a-deployment) and [Reading](behaviour.md#reading)",
+  cat: "[Inspect a deployment](../deploy.md#inspect-a-deployment) and [Reading](reading.md#reading)",
   delete: "[Delete a path](../deploy.md#delete-a-path) and [Deletion](../versions.md#deletion)",
   diff: "[Roll back](../rollouts.md#roll-back)",
   doctor: "[Doctor](doctor.md)",
   edit: "[Change individual files](../deploy.md#change-individual-files), and the [default editors](platforms.md#conventions). Only the file that you edit is downloaded",
-  get: "[Inspect a deployment](../deploy.md#inspect-a-deployment) and [Reading](behaviour.md#reading)",
+  get: "[Inspect a deployment](../deploy.md#inspect-a-deployment) and [Reading](reading.md#reading)",
   history:
     "the [example](../tutorial.md#roll-back), [List who deployed what](../teams.md#list-who-deployed-what) and [The log](records.md#the-log)",
   init: "[Project file](project-file.md), and the [assets that it recognises](../web-application.md#set-it-up)",
@@ -53,11 +53,11 @@ const REPEATED_REMARKS: readonly (readonly [start: string, summary: string])[] =
   ],
   [
     "The client verifies the index and every block",
-    "The client verifies all hashes, and [optionally the signer](behaviour.md#reading).",
+    "The client verifies all hashes, and [optionally the signer](reading.md#reading).",
   ],
   [
     "COMMAND runs without a shell",
-    "COMMAND runs without a shell, and `{}` in its arguments stands for the value of `-d`. For a local directory, it receives `CIRUELA_DIR`. For a HOST, it receives the other [variables of hooks](behaviour.md#environment), except `CIRUELA_EVENT`.",
+    "COMMAND runs without a shell, and `{}` in its arguments stands for the value of `-d`. For a local directory, it receives `CIRUELA_DIR`. For a HOST, it receives the other [variables of hooks](hooks.md#environment), except `CIRUELA_EVENT`.",
   ],
   [
     "The client queries every server of the cluster",
@@ -69,7 +69,7 @@ const REPEATED_REMARKS: readonly (readonly [start: string, summary: string])[] =
   ],
   [
     "Without HOST or --target",
-    "Without HOST or `--target`, the client [watches](behaviour.md#watching) a local directory, and makes no network connection.",
+    "Without HOST or `--target`, the client [watches](reading.md#watching) a local directory, and makes no network connection.",
   ],
 ];
 

@@ -1,4 +1,4 @@
-/** The meaning of each log event, for `docs/reference/server.md`. A new event does not compile until it is described here. */
+/** The meaning of each log event, for `docs/reference/log-events.md`. A new event does not compile until it is described here. */
 import type { LogEvent } from "../../kernel/boundary/log-events.ts";
 
 export const LOG_EVENT_MEANINGS: Readonly<Record<LogEvent, string>> = {
@@ -15,7 +15,7 @@ export const LOG_EVENT_MEANINGS: Readonly<Record<LogEvent, string>> = {
   crashed: "An internal error ended the process. Please report it, and attach the `recording` file.",
   recorded: "SIGUSR2 wrote this file.",
   not_recorded: "A recording could not be written. The server keeps running.",
-  problem: "A [problem](#problems) has appeared, or its text has changed.",
+  problem: "A [problem](problems.md) has appeared, or its text has changed.",
   problem_over: "A problem has cleared, and has not returned for 10 seconds.",
   config_warning: "A configuration file has a suspicious line that does not prevent start-up.",
   configuration_kept: "A [reload](configuration.md#reloading) failed.",
@@ -46,7 +46,7 @@ export const LOG_EVENT_MEANINGS: Readonly<Record<LogEvent, string>> = {
   download_superseded: "A newer version cancelled the download.",
   download_aborted: "The server aborted the download.",
   download_resting: "A write failed. The download resumes after a backoff.",
-  download_stalled: "The download is [`stalled`](#downloads).",
+  download_stalled: "The download is [`stalled`](endpoints.md#downloads).",
   block_refused: "`holder` sent a corrupt block, which the server discarded.",
   block_retried: "`holder` did not send a block, so the server requests it elsewhere.",
   delta_refused:
@@ -65,7 +65,7 @@ export const LOG_EVENT_MEANINGS: Readonly<Record<LogEvent, string>> = {
     "The server removed the path. `cause` is `path_deleted` or `path_expired`, or absent for `auto-clean`.",
   version_evicted: "The server deleted a kept version to free disk space.",
   index_dropped: "The server deleted an index that no path uses.",
-  disk_failed: "A file operation failed. See [disk codes](#disk-codes).",
+  disk_failed: "A file operation failed. See [disk codes](problems.md#disk-codes).",
   peer_address_confirmed:
     "The listed server at `address` also sends from `from`, so that address is now accepted.",
   peer_left: "An address that DNS no longer returns has stopped counting as a server.",

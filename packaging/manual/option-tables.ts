@@ -8,7 +8,7 @@ const KEY_PURPOSE = /^.*(?= the private key in )/;
 /** The help of `--trusted-keys`, which says what one command checks. "Trusted keys" covers all commands. */
 const SIGNER_CHECK = /^.*signed by a key in FILE.*$/;
 const ANY_SIGNER_CHECK =
-  "require a key in FILE to have [signed the versions](behaviour.md#trusted-keys) that the command reads, restores or builds on";
+  "require a key in FILE to have [signed the versions](trusted-keys.md) that the command reads, restores or builds on";
 
 /** The list of protocol extensions in the help of `--disable-feature`. */
 const EXTENSIONS = /extension to the 0\.6\.12 protocol \(.*\)/;

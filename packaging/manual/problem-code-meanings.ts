@@ -1,4 +1,4 @@
-/** The meaning of each problem code, for `docs/reference/server.md`. A new code does not compile until it is described here. */
+/** The meaning of each problem code, for `docs/reference/problems.md`. A new code does not compile until it is described here. */
 import type { ProblemCode } from "../../kernel/boundary/status/problem-codes/catalog.ts";
 
 export const PROBLEM_CODE_MEANINGS: Readonly<Record<ProblemCode, string>> = {
@@ -52,7 +52,7 @@ export const PROBLEM_CODE_MEANINGS: Readonly<Record<ProblemCode, string>> = {
   directory_unusable: "A disk error prevents the server from serving a base directory.",
   paths_missing: "Paths in the database are missing from the disk. The server downloads them again.",
   volume_unmounted: "A volume with deployed paths was unmounted while the server was running.",
-  space_low: "Free bytes or inodes are below the [reserve](#disk-space).",
+  space_low: "Free bytes or inodes are below the [reserve](storage.md#disk-space).",
   disk_unwritable: "The server cannot write new files to this file system.",
   disk_frozen: "The disk has not responded for at least a minute.",
   recovery_failed: "A disk error prevented the recovery of a path at start-up.",
@@ -89,7 +89,8 @@ export const PROBLEM_CODE_MEANINGS: Readonly<Record<ProblemCode, string>> = {
   peer_version_replayed: "A peer serves a version that this server has already replaced or removed.",
   trees_unverified:
     "Paths may hold another version than the database records, as after a restore, and have not been read yet.",
-  tree_unrecorded: "The path has [files that belong to no version](#trees-without-a-record) in the database.",
+  tree_unrecorded:
+    "The path has [files that belong to no version](repairs.md#trees-without-a-record) in the database.",
   state_unknown: "A disk error prevents the server from finding out whether the path has files.",
   removal_failed: "A disk error prevents the server from removing a path.",
   removal_refused:
@@ -98,14 +99,15 @@ export const PROBLEM_CODE_MEANINGS: Readonly<Record<ProblemCode, string>> = {
     "A peer has let the path expire, but this server has no evidence that the expiring version went live.",
   cleanup_failed: "A disk error prevents the deletion of a replaced version or an aborted download.",
   foreign_files_kept:
-    "Files that the server did not write or cannot identify are kept in a [foreign tree](#foreign-trees).",
+    "Files that the server did not write or cannot identify are kept in a [foreign tree](repairs.md#foreign-trees).",
   foreign_files_in_use:
     "A foreign tree has a real path that `after` has received, and the hook has not succeeded for a later one. Do not delete it yet.",
   lock_overridden: "A replaced version was deleted although a program had locked it.",
   private_file_reset: "A deployed file was made private, and the repair makes it readable again.",
   volume_in_path: "A volume is mounted inside a version.",
   version_damaged: "The stored version differs from its index.",
-  version_deleted: "The version's directory, or an entry in it, was [deleted or renamed](#deleted-paths).",
+  version_deleted:
+    "The version's directory, or an entry in it, was [deleted or renamed](repairs.md#deleted-paths).",
   hook_modified_files: "A hook has modified the files of the stored version.",
   repair_resumed: "The server is repairing damage that it found before its restart.",
   version_unreadable: "A disk error prevents the server from reading the stored version.",

@@ -47,7 +47,7 @@ const OUTCOMES: Readonly<Record<Outcome, string>> = {
   unfinished: "The command exited before the upload finished.",
 };
 
-/** Rejections that only pass on a disk code, which the server reference explains in more detail. */
+/** Rejections that only pass on a disk code, which `docs/reference/problems.md` explains in more detail. */
 const DISK_REJECTIONS: readonly (keyof typeof DISK_ERROR_EXPLANATIONS)[] = [
   "images_of_other_levels",
   "index_conflict",
@@ -78,7 +78,7 @@ export function reasonSections(): Readonly<Record<string, string>> {
     "server rejections": errorTableExcept(
       { ...UPLOAD_REASONS, ...UNEXPLAINED_ABORTS },
       DISK_REJECTIONS,
-      "[disk codes](server.md#disk-codes), which a retry does not fix",
+      "[disk codes](problems.md#disk-codes), which a retry does not fix",
     ),
     "source errors": errorTable(SOURCE_REASONS),
     "read errors": errorTable(READ_REASONS),

@@ -9,7 +9,7 @@
 import { readFileSync } from "node:fs";
 import { commandSections } from "./command-sections.ts";
 import { reasonSections } from "./reason-sections.ts";
-import { serverSections } from "./server-sections.ts";
+import { logEventTables, metricTable, problemSections } from "./server-sections.ts";
 import { oracleCodeTable, simulatorCommandSections } from "./simulator-sections.ts";
 
 type Sections = Readonly<Record<string, string>>;
@@ -21,7 +21,9 @@ export async function referencePages(): Promise<ReadonlyMap<string, string>> {
   const pages: Readonly<Record<string, Sections>> = {
     "docs/reference/cli.md": await commandSections(),
     "docs/reference/reasons.md": reasonSections(),
-    "docs/reference/server.md": await serverSections(),
+    "docs/reference/metrics.md": { metrics: await metricTable() },
+    "docs/reference/problems.md": problemSections(),
+    "docs/reference/log-events.md": { "log events": logEventTables() },
     "docs/dev/oracle-codes.md": { "oracle codes": oracleCodeTable() },
     "docs/dev/simulator-commands.md": { commands: simulatorCommandSections() },
   };

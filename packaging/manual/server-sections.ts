@@ -1,4 +1,4 @@
-/** The generated sections of `docs/reference/server.md`: metrics, problems, disk codes and log events. */
+/** The generated sections of the server's reference pages: metrics, problems, disk codes and log events. */
 import { PROBLEM_CODES, type ProblemCode } from "../../kernel/boundary/status/problem-codes/catalog.ts";
 import { PROBLEMS } from "../../kernel/boundary/status/problem-catalog.ts";
 import { logEventSpecOf } from "../../kernel/boundary/log-events.ts";
@@ -13,13 +13,15 @@ const UNSAMPLED_LABELS: Readonly<Record<string, readonly string[]>> = {
   ciruela_available_voters: ["directory"],
 };
 
-export async function serverSections(): Promise<Readonly<Record<string, string>>> {
+export async function metricTable(): Promise<string> {
+  return table(["Metric", "Labels", "Meaning"], await metricRows());
+}
+
+export function problemSections(): Readonly<Record<string, string>> {
   return {
-    metrics: table(["Metric", "Labels", "Meaning"], await metricRows()),
     problems: table(["Problem", "Cause", "What to do"], remedyRows(PROBLEMS)),
     "problem codes": table(["Code", "Meaning", "Problem", "Fields"], problemCodeRows()),
     "disk codes": table(["Code", "Cause", "What to do"], mergeEqualRows(remedyRows(DISK_ERROR_EXPLANATIONS))),
-    "log events": logEventTables(),
   };
 }
 
@@ -32,12 +34,12 @@ function problemCodeRows(): readonly MarkdownRow[] {
   ]);
 }
 
-function logEventTables(): string {
+export function logEventTables(): string {
   const events = Object.entries(LOG_EVENT_MEANINGS).map(describeLogEvent);
   const levels = new Set(["error", "warn", ...events.map(({ level }) => level)]);
   return blocks(
     [...levels].flatMap((level) => [
-      `### Level ${code(level)}`,
+      `## Level ${code(level)}`,
       table(
         ["Event", "Fields", "Meaning"],
         events.filter((event) => event.level === level).map(({ row }) => row),

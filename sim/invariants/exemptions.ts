@@ -103,13 +103,13 @@ export const EXEMPTIONS = {
   // Durable
   dns_hides_partition: {
     ground: "unnoticed",
-    page: "reference/behaviour.md",
+    page: "reference/completion.md",
     sentence:
       "a minority can still report a majority when the partition lasts for more than ten minutes, when its servers restart during it",
   },
   legacy_peer_list: {
     ground: "lie",
-    page: "reference/behaviour.md",
+    page: "reference/completion.md",
     sentence: "0.6.12 lists only peers that it has seen, so its total can be too low.",
   },
 
@@ -147,7 +147,7 @@ export const EXEMPTIONS = {
   },
   other_levels: {
     ground: "progress",
-    page: "reference/server.md",
+    page: "reference/problems.md",
     sentence: "Versions stored before num-levels was changed occupy this path.",
   },
   not_approved: {
@@ -182,7 +182,7 @@ export const EXEMPTIONS = {
   },
   entry_server_moved: {
     ground: "progress",
-    page: "reference/behaviour.md",
+    page: "reference/completion.md",
     sentence:
       "It keeps waiting if only older releases listed the server, because they do not distinguish removed peers from unreachable ones",
   },
@@ -190,7 +190,7 @@ export const EXEMPTIONS = {
   // Gated
   hook_unfinished: {
     ground: "rule",
-    page: "reference/behaviour.md",
+    page: "reference/hooks.md",
     sentence: "A restart reruns only unfinished hooks.",
   },
 
@@ -274,7 +274,7 @@ export const EXEMPTIONS = {
   },
   kept_version_deleted: {
     ground: "unnoticed",
-    page: "reference/server.md",
+    page: "reference/repairs.md",
     sentence: "The directory of a kept version was deleted or emptied.",
   },
   kept_version_damaged: {
@@ -332,7 +332,7 @@ export const EXEMPTIONS = {
   // Available
   directory_rescanned: {
     ground: "progress",
-    page: "reference/server.md",
+    page: "reference/problems.md",
     sentence:
       "A directory that a reload has added or moved rejects uploads until its scan ends, and a rescan restarts the downloads of missing paths.",
   },
@@ -346,13 +346,13 @@ export const EXEMPTIONS = {
   // Scrubbed
   unchanged_file_unread: {
     ground: "unnoticed",
-    page: "reference/server.md",
+    page: "reference/storage.md",
     sentence:
       "Bit rot changes no timestamp, so only the scrub or a client or peer that reads the file finds it.",
   },
   spare_unread: {
     ground: "unnoticed",
-    page: "reference/server.md",
+    page: "reference/storage.md",
     sentence:
       "On a file system without the cache of verified files, the server notices only a change of size, mode or owner.",
   },
@@ -424,38 +424,38 @@ export const EXEMPTIONS = {
   },
   reload_forgets_peers: {
     ground: "rule",
-    page: "reference/behaviour.md",
+    page: "reference/encryption.md",
     sentence: "even a `mixed` server refuses its unencrypted traffic until a reload or restart.",
   },
   mtime_after_clock_set_back: {
     ground: "rule",
-    page: "reference/behaviour.md",
+    page: "reference/modification-times.md",
     sentence: "It is never more than a minute in the future, unless the clock was set back.",
   },
   mtime_restarts: {
     ground: "rule",
-    page: "reference/behaviour.md",
+    page: "reference/modification-times.md",
     sentence: "If the clock was set back by over eight minutes, times go back with it.",
   },
   counted_by_machine: {
     ground: "rule",
-    page: "reference/behaviour.md",
+    page: "reference/completion.md",
     sentence: "Servers are counted by machine",
   },
   unseen_peers_uncounted: {
     ground: "rule",
-    page: "reference/behaviour.md",
+    page: "reference/completion.md",
     sentence: "The default rule counts only the peers that the contacted server has seen since it started.",
   },
   reported_peer_uncounted: {
     ground: "reported",
     reports: ["udp_blocked", "tcp_blocked", "peer_unreachable", "peer_tcp_only"],
-    page: "reference/behaviour.md",
+    page: "reference/completion.md",
     sentence: "unless the contacted server has never seen it, and reports that as a problem.",
   },
   watcher_unaware_of_lag: {
     ground: "unnoticed",
-    page: "reference/behaviour.md",
+    page: "reference/reading.md",
     sentence: "This is not noticed if the server is polled",
   },
 
@@ -571,7 +571,7 @@ export const EXEMPTIONS = {
   },
   revoked_approval_not_fetched: {
     ground: "progress",
-    page: "reference/server.md",
+    page: "reference/problems.md",
     sentence: "This server keeps it and can return to it, but a server that has missed it would refuse it.",
   },
   rollback_as_kept: {

@@ -30,7 +30,7 @@ test("the npm package contains every file that its documentation refers to", () 
   const isPacked = (name: string) =>
     files.some(({ path }) => `${path}/`.startsWith(`${name.replace(/\/$/, "")}/`));
   const pages = files.map(({ path }) => path).filter((path) => path.endsWith(".md"));
-  expect(pages).toContain("docs/reference/server.md");
+  expect(pages).toContain("docs/reference/endpoints.md");
   const missing = pages.flatMap((page) =>
     findReferencedPaths(page, readFileSync(page, "utf8")).flatMap((reference) =>
       isPacked(reference) ? [] : `${page}: ${reference}`,

@@ -30,7 +30,7 @@ export const WARNING_REASONS = {
   ],
   added_files_removed: [
     "a program on the server in `host` had added files to the replaced or repaired version, and they leave the path with it; servers with the same number of files and the same first one share a warning",
-    "copy them from the [hidden tree](server.md#image-directories) at once, keep such data elsewhere, and deploy a symbolic link to it",
+    "copy them from the [hidden tree](storage.md#image-directories) at once, keep such data elsewhere, and deploy a symbolic link to it",
   ],
   no_versions_directory: [
     "`setup`, or a path's first deployment, found PHP, Python or Node.js server code, which can mix two versions because the base directory has no versions directory",

@@ -1,6 +1,6 @@
 /**
  * The `/diagnostics/` status page, which `ciruela doctor` reads from every server to compare their configuration. Servers
- * print the page and clients parse it. `docs/reference/server.md` documents its fields.
+ * print the page and clients parse it. `docs/reference/endpoints.md` documents its fields.
  */
 import { VOTERS_MAX } from "../../core/model/votes.ts";
 import {

@@ -8,7 +8,7 @@
 import { keyOf, type VPath } from "../../core/model/ids.ts";
 
 /**
- * Every kind of problem, with its cause and its remedy. `docs/reference/server.md` shows this table, and
+ * Every kind of problem, with its cause and its remedy. `docs/reference/problems.md` shows this table, and
  * `test/unit/adapters/daemon/watchers/problem-messages.test.ts` triggers each kind.
  */
 export const PROBLEMS = {

@@ -1,7 +1,7 @@
 /**
  * Parses a server's `/status/` page, which describes the server and its peer list. Older servers omit some fields.
  *
- * `docs/reference/server.md` documents the fields of the page.
+ * `docs/reference/endpoints.md` documents the fields of the page.
  */
 import { parseProblem, type ReportedProblem } from "./reported-problem.ts";
 import type { ConnectivityError } from "./connectivity-errors.ts";

@@ -9,7 +9,7 @@
  *
  * For one path, its history page replaces the base directories, downloads and listings, which grow with the number of paths.
  * `routing.ts` decides whether each page is fetched directly, retried or relayed, and `peer-lists.ts` which peer lists
- * are fetched at all. `docs/reference/server.md` documents the pages.
+ * are fetched at all. `docs/reference/endpoints.md` documents the pages.
  */
 import { parsePathRules } from "../../boundary/status/record-pages.ts";
 import type { Effect } from "../../boundary/effect.ts";

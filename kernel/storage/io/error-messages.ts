@@ -12,7 +12,7 @@ const MOUNT_POINT_EXPLANATION: ErrorExplanation = [
 ];
 
 /**
- * The description and remedy for each disk error code. Keep this in sync with the table in `docs/reference/server.md`.
+ * The description and remedy for each disk error code. Keep this in sync with the table in `docs/reference/problems.md`.
  */
 export const DISK_ERROR_EXPLANATIONS = {
   no_space: ["the disk is full", "free up disk space, inodes or quota"],

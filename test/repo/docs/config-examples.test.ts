@@ -32,7 +32,7 @@ test.each([
   ["docs/rollouts.md", "hook-directory"],
   ["docs/security.md", "tls-certificate"],
   ["docs/teams.md", "directories"],
-  ["docs/reference/behaviour.md", "directories"],
+  ["docs/reference/modification-times.md", "directories"],
 ])("the example in %s that sets %s is a valid server.yaml", (page, option) => {
   const parsed = parseServerFile("server.yaml", Buffer.from(findExample(page, option)));
   expect((parsed.ok ? parsed.warnings : parsed.problems).map(formatConfigProblem)).toEqual([]);

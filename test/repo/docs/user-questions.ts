@@ -28,5 +28,5 @@ export const USER_QUESTIONS: readonly UserQuestion[] = [
   ["How do I remove a secret that I have deployed?", "docs/troubleshooting.md#you-deployed-a-secret", /--drop-retained.*keep-versions: 0/],
   ["How do I read two files from the same version?", "docs/applications.md#read-one-consistent-version", /directory once per request/],
   ["May I repeat an update that timed out?", "docs/library.md#handle-errors", /may still take effect.*idempotent/],
-  ["Why can my flags change only once a second?", "docs/reference/behaviour.md#more-than-one-version-per-second", /burst of about 60 versions/],
+  ["Why can my flags change only once a second?", "docs/reference/modification-times.md#more-than-one-version-per-second", /burst of about 60 versions/],
 ];

@@ -15,9 +15,10 @@ test.each([...pages.keys()])("%s is up to date (run `npm run manual` if it is no
 });
 
 test("the reference has the labels of a metric without samples, and log fields under their printed names", () => {
-  const page = pages.get("docs/reference/server.md");
-  expect(page).toContain("| `ciruela_available_voters` | `directory` |");
-  expect(page).toContain("| `record_accepted` | `kind`, `path`, `time_`,");
+  expect(pages.get("docs/reference/metrics.md")).toContain("| `ciruela_available_voters` | `directory` |");
+  expect(pages.get("docs/reference/log-events.md")).toContain(
+    "| `record_accepted` | `kind`, `path`, `time_`,",
+  );
 });
 
 test.each([

@@ -1,11 +1,11 @@
-/** Checks the tables of `docs/reference/server.md` against the status pages and metrics of a running server. */
+/** Checks the manual's tables against the status pages and metrics of a running server. */
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { build } from "../../../support/ensure-built.ts";
 import { codeSpansOf, tableBelow } from "../../../support/doc-tables.ts";
 import { until } from "../../../support/rig/child-processes.ts";
 import { writeFileTree, ClusterRig } from "../../../support/rig/cluster-rig.ts";
 
-const REFERENCE_DOC = "docs/reference/server.md";
+const REFERENCE_DOC = "docs/reference/endpoints.md";
 
 let rig: ClusterRig;
 beforeAll(async () => {
@@ -83,7 +83,9 @@ test("/metrics has exactly the documented metrics, and the health probes respond
   expect(response.headers.get("content-type")).toBe("text/plain; version=0.0.4; charset=utf-8");
   const text = await response.text();
   const named = Array.from(text.matchAll(/^# TYPE (\w+) /gm), ([, name = ""]) => name);
-  const documented = tableBelow(REFERENCE_DOC, "Metrics").flatMap(([names]) => codeSpansOf(names));
+  const documented = tableBelow("docs/reference/metrics.md", "Metrics").flatMap(([names]) =>
+    codeSpansOf(names),
+  );
   expect(named.toSorted()).toEqual(documented.toSorted());
   expect(text).toMatch(/^ciruela_images 1$/m);
   expect(text).toMatch(/^ciruela_last_change_timestamp_seconds\{directory="\/site"\} 1\d{9}(\.\d+)?$/m);

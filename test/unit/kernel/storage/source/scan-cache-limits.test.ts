@@ -10,7 +10,7 @@ import {
 const MIB = 1024 * 1024;
 
 test("the manual states the current size limits of the client's scan cache", () => {
-  const manual = readFileSync("docs/reference/behaviour.md", "utf8").replace(/\s+/g, " ");
+  const manual = readFileSync("docs/reference/transfers.md", "utf8").replace(/\s+/g, " ");
   expect(manual).toContain(
     `at most ${SCAN_CACHES_MAX} files and ${SCAN_CACHES_BYTES_MAX / MIB} MiB together`,
   );
