@@ -72,9 +72,11 @@ export function recordPeerTimes(
   const { peerTimes: times, index } = download;
   if (times === undefined) return;
   times.waitUntil = null;
+  // A download that backs off has released its index. It repeats the request when it resumes.
+  if (index === null) return;
   const data = response?.type === "GetTimes" ? response.data : null;
-  const count = Math.min(MTIMES_PER_RESPONSE, (index?.entryCount ?? 0) - times.count);
-  if (index === null || data?.length !== count * MTIME_BYTES) times.refused.push(holder);
+  const count = Math.min(MTIMES_PER_RESPONSE, index.entryCount - times.count);
+  if (data?.length !== count * MTIME_BYTES) times.refused.push(holder);
   else {
     times.bytes ??= new Uint8Array(index.entryCount * MTIME_BYTES);
     times.bytes.set(data, times.count * MTIME_BYTES);
