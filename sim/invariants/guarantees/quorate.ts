@@ -51,7 +51,7 @@ export function quorate({ model, world }: CheckedRun): Invariant {
         (epochOf(name) === null || foundingOf(model, name) === foundingOf(model, host)) &&
         isServing &&
         levels === model.config(host).levels &&
-        keys.filter(({ until }) => until === null).length > 1 &&
+        keys.filter(({ key, until }) => key !== "stranger" && until === null).length > 1 &&
         model
           .configsSince(name, 0)
           .every(({ features }) => features.includes("votes") && features.includes("membership"))
