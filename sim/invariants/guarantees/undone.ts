@@ -231,8 +231,13 @@ export function undone({ model }: CheckedRun): Invariant {
           getOrCreate(passedAt, locationKey(fact.host, fact.path, fact.image), model.env.now);
     },
     onConverged(healthy) {
-      for (const { host, path, build } of rolledBack)
-        for (const { name } of healthy) {
+      const names = healthy.map(({ name }) => name);
+      for (const { host, path, build, survey } of rolledBack) {
+        // A server belongs to the cluster only while peer files lead from it to a server that the command has used.
+        const cluster = new Set(survey.responding.filter((name) => names.includes(name)));
+        for (const name of cluster) {
+          for (const other of names)
+            if (model.config(other).peers.some((peer) => peer.name === name)) cluster.add(other);
           const { version } = model.replica(name, path);
           const signatures = version === null ? [] : model.signaturesOf(path, version);
           const isOwn = signatures.length > 0 && signatures.every(({ client }) => client === host);
@@ -248,6 +253,7 @@ export function undone({ model }: CheckedRun): Invariant {
               `${host} has reported that its build is rolled back at ${path}, but ${name} still serves it`,
             );
         }
+      }
     },
   };
 }
