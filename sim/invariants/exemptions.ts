@@ -458,6 +458,11 @@ export const EXEMPTIONS = {
     page: "reference/reading.md",
     sentence: "This is not noticed if the server is polled",
   },
+  watcher_ignores_rejected_key: {
+    ground: "rule",
+    page: "reference/reading.md",
+    sentence: "A watch does not leave a server for a version whose key that server rejects",
+  },
 
   // Conditional changes and voters
   separate_clusters: {

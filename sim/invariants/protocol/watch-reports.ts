@@ -19,7 +19,7 @@ import { getOrCreate } from "../tables.ts";
 import { Violation } from "../violation.ts";
 import { hasFixedLayout, hasFullMesh } from "./preconditions.ts";
 import { type Verdict, verdictOn } from "../../model/verdict.ts";
-import { serves } from "../../model/configuration.ts";
+import { serves, trusts } from "../../model/configuration.ts";
 
 /** A watcher keeps only this many of a server's peers, so it is not known to have any one of a longer list. */
 const FALLBACKS_MAX = 4;
@@ -124,7 +124,11 @@ export const faithfulWatchers: InvariantFactory = ({ model, world }) => {
     const keepsFirstVersion = ({ name }: Host): boolean =>
       model.config(name).append && last !== null && imageOf(model.replica(name, path).tree) === last.image;
     if (model.excuse("append_only", lagging.some(keepsFirstVersion))) return null;
-    const served = model.describe(path, model.replica(witness.name, path).version);
+    const { version } = model.replica(witness.name, path);
+    const rejectsSigner = ({ name }: Host): boolean =>
+      version !== null && !model.signaturesOf(path, version).some((each) => trusts(model.config(name), each));
+    if (model.excuse("watcher_ignores_rejected_key", lagging.some(rejectsSigner))) return null;
+    const served = model.describe(path, version);
     return [
       "watch_stale",
       `${client.name} last reported ${model.describe(path, last)} at ${path}, but ${witness.name} has ${served}`,
