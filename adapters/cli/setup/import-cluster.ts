@@ -13,7 +13,7 @@ import { currentKeysOf } from "../../../kernel/client/setup/hosts/cluster-keys.t
 import {
   CONFIG_DIRECTORY,
   KEY_FILE,
-  lineageOf,
+  keyHistoryOf,
   PEERS_FILE,
   type Server,
 } from "../../../kernel/client/setup/hosts/host.ts";
@@ -55,7 +55,7 @@ export async function importCluster(session: Session): Promise<void> {
   const project = session.target?.directory ?? ".";
   session.directory ??= findClusterDirectory(
     { directory: project, name },
-    members.flatMap(({ state }) => lineageOf(state)),
+    members.flatMap(({ state }) => keyHistoryOf(state)),
   );
   const isNew = session.directory === null;
   const route = isNew || session.target === null ? await chooseRoute(members) : { servers: [], proxy: null };

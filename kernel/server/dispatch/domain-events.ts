@@ -23,9 +23,9 @@ import { type VersionRank, type Version, rankOf } from "../../reconciliation/ver
 import { requestCleanup } from "../maintenance/gc/delete-queue.ts";
 import { endGracePeriod, deferTreeDeletion } from "../maintenance/gc/deferred-deletion.ts";
 import {
-  discardLineage,
-  discardLineages,
-  advanceLineage,
+  discardRecyclingRecord,
+  discardRecyclingRecords,
+  advanceRecyclingRecord,
   endRecycling,
 } from "../maintenance/gc/tree-recycling.ts";
 import { usesVerifiedCache } from "../maintenance/scrub/cache-trust.ts";
@@ -366,7 +366,8 @@ function updateCopyHealth(node: NodeState, event: EventExcept<"superseded" | "re
   // Scrub again if damage was suspected during the commit, because a commit that recycles a tree or trusts the
   // verified-file cache does not read every file.
   const skipsFiles =
-    node.gc.lineages.has(path) || (event.kind === "committed" && usesVerifiedCache(node, event.download));
+    node.gc.recyclingRecords.has(path) ||
+    (event.kind === "committed" && usesVerifiedCache(node, event.download));
   if (node.scrub.damaged.has(path) && skipsFiles) scrubFirst(node.scrub, [path]);
   clearScrubState(node.scrub, path);
   resolveMissing(node, path);
@@ -427,11 +428,11 @@ function updateIndexCache(node: NodeState, event: EventOfKind<"committed" | "rem
 
 function updateGc(node: NodeState, event: EventExcept<"resigned">): void {
   if (event.kind === "removed") {
-    discardLineage(node, event.removal.path);
+    discardRecyclingRecord(node, event.removal.path);
     return countRemovedImage(node.gc);
   }
   if (event.kind === "directory_gone") {
-    discardLineages(node, ({ key }) => key === event.directory.key);
+    discardRecyclingRecords(node, ({ key }) => key === event.directory.key);
     // Delete the directory's replaced trees without waiting for their grace period, because it cannot be scanned again
     // until they are gone.
     endGracePeriod(node, ({ path }) => keyOf(path) === event.directory.key);
@@ -442,7 +443,7 @@ function updateGc(node: NodeState, event: EventExcept<"resigned">): void {
   if (index !== null) countStoredIndex(node.gc, index);
   refreshMounts(node, path);
   const isRetained = isRetainedStage(node.history, path, stage);
-  if (event.kind === "committed") advanceLineage(node, event.download);
+  if (event.kind === "committed") advanceRecyclingRecord(node, event.download);
   else if (endRecycling(node, event.download, event.kind === "superseded" && !isRetained)) return;
   const location = downloadLocationOf(event.download);
   const retainedFlag = isRetained ? ({ isKept: true } as const) : {};

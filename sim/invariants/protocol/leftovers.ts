@@ -190,7 +190,7 @@ export const noLeftovers: InvariantFactory = (run) => {
     const owners = [
       ...gc.oldTrees,
       ...[...history.retained.values()].flat(),
-      ...[...gc.lineages.values()].flatMap(({ spares }) => spares.map(({ spare }) => spare)),
+      ...[...gc.recyclingRecords.values()].flatMap(({ spares }) => spares.map(({ spare }) => spare)),
     ];
     for (const base of new Set([...model.signatures.keys()].map(baseOf)))
       for (const entry of disk.names(...diskPathOf(base)))

@@ -9,7 +9,7 @@
 import { type Baseline, type ClusterDirectory, formatEntry, parseEntry } from "../files/applied-state.ts";
 import { byCodeUnit } from "../files/managed-files.ts";
 import { type Commit, type GitHistory, type ServerEntry, shortIdOf, withOwnServers } from "../git-history.ts";
-import { type Host, lineageOf } from "../hosts/host.ts";
+import { type Host, keyHistoryOf } from "../hosts/host.ts";
 import { selectNewest } from "../hosts/membership.ts";
 
 const UNCOMMITTED = "-";
@@ -26,7 +26,8 @@ export function ownHistoryOf(
   members: readonly Host[],
 ): GitHistory | null {
   return (
-    history && withOwnServers(history, [...fingerprints, ...members.flatMap(({ state }) => lineageOf(state))])
+    history &&
+    withOwnServers(history, [...fingerprints, ...members.flatMap(({ state }) => keyHistoryOf(state))])
   );
 }
 

@@ -7,7 +7,7 @@
  * The comment of a new key names the keys that it replaces. That orders the keys, so a repair never restores an older
  * one, and it lets a checkout with an old fingerprint recognise its cluster.
  */
-import { type KeyLine, lineageOf, type Server } from "./host.ts";
+import { type KeyLine, keyHistoryOf, type Server } from "./host.ts";
 import { majorityOf, type Roster } from "./roster.ts";
 
 /** The new content of `cluster.key` on some servers. All of them must have loaded it before the next round. */
@@ -54,7 +54,7 @@ export function planRepair(roster: Roster): KeyRound {
       each.isLocked &&
       !holds(each, keys[0]) &&
       (each.isNamed || isJoining(each, roster) || listed.includes(each.address)) &&
-      !lineageOf(each.state).includes(keys[0].id),
+      !keyHistoryOf(each.state).includes(keys[0].id),
   );
   return { servers, keys };
 }

@@ -102,7 +102,7 @@ export type Host = {
 export type Server = Host & { readonly address: string };
 
 /** Returns the fingerprints of a host's keys, and of the keys that they have replaced. */
-export function lineageOf({ fingerprints, keys }: HostState): readonly string[] {
+export function keyHistoryOf({ fingerprints, keys }: HostState): readonly string[] {
   return [...fingerprints, ...keys.flatMap(({ replaces }) => replaces)];
 }
 

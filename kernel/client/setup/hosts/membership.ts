@@ -1,6 +1,6 @@
 /** Decides whether the machines form at most one cluster. A member is a machine that has a cluster key. */
 import type { Fault } from "../fault.ts";
-import { type Host, lineageOf } from "./host.ts";
+import { type Host, keyHistoryOf } from "./host.ts";
 
 export function isMember({ state }: Host): boolean {
   return state.fingerprints.length > 0;
@@ -25,9 +25,9 @@ export function findForeignHosts(machines: readonly Host[], expected: readonly s
   const keys = expected.length > 0 ? expected : (reference?.state.fingerprints ?? []);
   const owner = expected.length > 0 ? "ciruela.yaml" : reference?.label;
   const holdersOf = (some: readonly string[]) =>
-    members.filter(({ state }) => lineageOf(state).some((each) => some.includes(each)));
-  const ours = holdersOf(holdersOf(keys).flatMap(({ state }) => lineageOf(state)));
-  // A rotation by hand leaves no lineage, so a majority must vouch for a member that has missed it.
+    members.filter(({ state }) => keyHistoryOf(state).some((each) => some.includes(each)));
+  const ours = holdersOf(holdersOf(keys).flatMap(({ state }) => keyHistoryOf(state)));
+  // A rotation by hand leaves no history of keys, so a majority must vouch for a member that has missed it.
   const isVouchedFor = (one: Host): boolean =>
     ours.length > 1 &&
     ours.every(

@@ -6,7 +6,7 @@
  * Readers and watchers notice nothing. Uploads, repairs, removals and writes of the log check `isRescanning`, and wait.
  */
 import { basesOf, getEntry, isMissingAt, setTreeState } from "../../../reconciliation/catalog.ts";
-import { discardLineages } from "../gc/tree-recycling.ts";
+import { discardRecyclingRecords } from "../gc/tree-recycling.ts";
 import type { Download } from "../../../block-scheduling/download-state.ts";
 import type { DirectoryConfig } from "../../../boundary/config.ts";
 import { type MonoMs, type VPath, keyOf } from "../../../core/model/ids.ts";
@@ -53,7 +53,7 @@ export function rescanPartlyRead(node: NodeState): void {
     const isInUse = basesOf(node.catalog).some((base) => keyOf(base) === key);
     if (isInUse && (!state.isReadable || !isIdle(node, key))) continue;
     // The scan would delete the spare trees, which can be slow.
-    if (discardLineages(node, (each) => each.key === key)) continue;
+    if (discardRecyclingRecords(node, (each) => each.key === key)) continue;
     const knownStages = new Set(
       [...node.history.retained].flatMap(([path, versions]) =>
         versions.map(({ stage }) => `${path} ${stage}`),

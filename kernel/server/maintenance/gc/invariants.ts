@@ -10,8 +10,8 @@ import { CONCURRENT_DELETES_MAX } from "./index-gc.ts";
 import { LINEAGES_MAX } from "./tree-recycling.ts";
 
 export function assertInvariants({ gc, history, downloads }: NodeState, work: OutstandingWork): void {
-  const { oldTrees, lineages, failedCleanups, indexGc } = gc;
-  const spares = [...lineages].flatMap(([path, each]) =>
+  const { oldTrees, recyclingRecords, failedCleanups, indexGc } = gc;
+  const spares = [...recyclingRecords].flatMap(([path, each]) =>
     each.spares.map(({ spare }) => ({ path, stage: spare.stage })),
   );
   for (const { path, stage } of [...oldTrees, ...spares]) {
@@ -36,8 +36,8 @@ export function assertInvariants({ gc, history, downloads }: NodeState, work: Ou
       "a failed deletion has a retry time or a disk request",
     );
   assert(
-    lineages.size <= LINEAGES_MAX && failedCleanups.length <= FAILED_CLEANUPS_MAX,
-    "the lineages and failed deletions are within their limits",
+    recyclingRecords.size <= LINEAGES_MAX && failedCleanups.length <= FAILED_CLEANUPS_MAX,
+    "the recycling records and failed deletions are within their limits",
   );
   if (indexGc === null) return;
   const { inFlight, directories, waiting } = indexGc;

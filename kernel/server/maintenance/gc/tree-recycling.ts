@@ -4,9 +4,9 @@
  *
  *   replaced -> (retained) -> grace period -> spare tree, trimmed -> reused by a stage -> remainder deleted
  *
- * Recycling relies on a path's lineage: the in-memory record of which files stayed unchanged across this process's own
- * commits. Whenever the lineage might be wrong, it must be discarded. Its spare trees are then deleted, its other old
- * trees expire normally, and the next version is hard-linked file by file.
+ * Each path has a recycling record in memory, of which files stayed unchanged across this process's own commits. Whenever
+ * the record might be wrong, it must be discarded. Its spare trees are then deleted, its other old trees expire normally,
+ * and the next version is hard-linked file by file.
  */
 import type { DirectoryConfig } from "../../../boundary/config.ts";
 import type { Download } from "../../../block-scheduling/download-state.ts";
@@ -20,13 +20,13 @@ import {
   type SpareTree,
 } from "../../../storage/reuse/file-generations.ts";
 import type { DiskRequest } from "../../../storage/disk-requests.ts";
-import type { GcOperation, TreeLineage, OldTree } from "../../state/maintenance/gc.ts";
+import type { GcOperation, RecyclingRecord, OldTree } from "../../state/maintenance/gc.ts";
 import { reportForeignTree } from "../../monitoring/problems/image-problems.ts";
 import type { DiskResult } from "../../../storage/disk-results.ts";
 
 /**
  * Maximum number of paths tracked for tree recycling, evicted in LRU order. Each costs a spare tree and one byte of
- * memory per index entry.
+ * memory per index entry. Saved simulator scripts set this constant, so it keeps the old word for a recycling record.
  */
 export const LINEAGES_MAX = 1_000;
 /** How long a superseded download's stage is kept for reuse while the newer download fetches its index. */
@@ -41,20 +41,20 @@ export function withSpareTree(node: NodeState, download: Download, request: Disk
   const { successors } = node.gc;
   const successor = successors.get(path);
   if (request.kind === "prepare_stage") {
-    if (!isLarge(node, download) || isRecyclingUnsafe(node, download)) discardLineage(node, path);
+    if (!isLarge(node, download) || isRecyclingUnsafe(node, download)) discardRecyclingRecord(node, path);
     if (!isLarge(node, download)) return request;
     // If this stage was already prepared once, it is being resumed, so the files that it took from a spare tree must be
     // verified again.
-    const lineage = successor?.stage === pending.stage ? undefined : node.gc.lineages.get(path);
+    const record = successor?.stage === pending.stage ? undefined : node.gc.recyclingRecords.get(path);
     successors.set(path, {
       stage: pending.stage,
-      inherited: lineage === undefined ? null : "awaited",
+      inherited: record === undefined ? null : "awaited",
       ready: null,
     });
-    if (lineage === undefined) return request;
+    if (record === undefined) return request;
     // A restored version is linked from its own retained tree, so it needs no spare tree.
-    const spare = request.kept === undefined ? takeSpare(node, path, lineage) : null;
-    return { ...request, heritage: { present: liveVersionOf(lineage), spare } };
+    const spare = request.kept === undefined ? takeSpare(node, path, record) : null;
+    return { ...request, heritage: { present: liveVersionOf(record), spare } };
   }
   if ((request.kind !== "ready_stage" && request.kind !== "commit") || successor?.stage !== pending.stage)
     return request;
@@ -64,7 +64,7 @@ export function withSpareTree(node: NodeState, download: Download, request: Disk
   const inherited =
     isRecyclingUnsafe(node, download) || successor.inherited === "awaited" ? null : successor.inherited;
   successors.set(path, { ...successor, inherited: null, ready: null });
-  if (inherited === null) discardLineage(node, path);
+  if (inherited === null) discardRecyclingRecord(node, path);
   // Verify every file before a `check` hook runs. Otherwise the hook would be blamed for another process's
   // modifications.
   const unverified = request.kind === "ready_stage" ? { settled: NOTHING_INHERITED.settled } : {};
@@ -82,11 +82,11 @@ function isLarge({ config }: NodeState, { directory, index }: Download): boolean
 function isRecyclingUnsafe(node: NodeState, { path, pending, failures }: Download): boolean {
   const image = expectedVersionAt(node, path)?.image ?? null;
   const isLiveTreeKnown = image === null || imageFor(node, path, "reuse") !== null;
-  const isLineageStale = image !== (node.gc.lineages.get(path)?.image ?? null);
-  return failures > 0 || !isLiveTreeKnown || image === pending.image || isLineageStale;
+  const isRecordStale = image !== (node.gc.recyclingRecords.get(path)?.image ?? null);
+  return failures > 0 || !isLiveTreeKnown || image === pending.image || isRecordStale;
 }
 
-function liveVersionOf({ image, generations }: TreeLineage): CurrentVersionAges {
+function liveVersionOf({ image, generations }: RecyclingRecord): CurrentVersionAges {
   return { image, ages: generations.ages };
 }
 
@@ -94,24 +94,24 @@ function liveVersionOf({ image, generations }: TreeLineage): CurrentVersionAges 
  * Takes the spare tree that expires first, or else a just-expired old tree. Its remainder is deleted after the request
  * that reuses it.
  */
-function takeSpare(node: NodeState, path: VPath, lineage: TreeLineage): SpareTree | null {
-  const taken = lineage.spares.shift();
+function takeSpare(node: NodeState, path: VPath, record: RecyclingRecord): SpareTree | null {
+  const taken = record.spares.shift();
   if (taken !== undefined) {
     node.gc.oldTrees.push({
       path,
-      directory: lineage.directory,
+      directory: record.directory,
       stage: taken.spare.stage,
       at: node.now.mono,
     });
     return taken.spare;
   }
   const expired = node.gc.oldTrees.find(
-    (each) => each.path === path && each.at <= node.now.mono && lineage.replaced.has(each.stage),
+    (each) => each.path === path && each.at <= node.now.mono && record.replaced.has(each.stage),
   );
-  return expired === undefined ? null : takeReplacedTree(lineage, expired.stage);
+  return expired === undefined ? null : takeReplacedTree(record, expired.stage);
 }
 
-function takeReplacedTree({ replaced }: TreeLineage, stage: string): SpareTree | null {
+function takeReplacedTree({ replaced }: RecyclingRecord, stage: string): SpareTree | null {
   const spare = replaced.get(stage) ?? null;
   replaced.delete(stage);
   return spare;
@@ -135,23 +135,23 @@ export function recordRecyclingResult(node: NodeState, download: Download, resul
 }
 
 /** Updates the recycling state after a commit. The replaced tree now has the name of the download's stage. */
-export function advanceLineage(node: NodeState, { path, directory, pending }: Download): void {
-  const { successors, lineages } = node.gc;
+export function advanceRecyclingRecord(node: NodeState, { path, directory, pending }: Download): void {
+  const { successors, recyclingRecords } = node.gc;
   const { stage, image } = pending;
   const successor = successors.get(path);
   successors.delete(path);
   const generations = successor?.stage === stage ? successor.ready : null;
-  if (generations === null) return discardLineage(node, path);
-  const before = lineages.get(path);
+  if (generations === null) return discardRecyclingRecord(node, path);
+  const before = recyclingRecords.get(path);
   const aged = (spare: SpareTree): SpareTree => ({ ...spare, behind: spare.behind + 1 });
   const displaced = before === undefined ? [] : [{ stage, behind: 0, stamps: before.generations.stamps }];
   const trees = [...(before?.replaced.values() ?? []), ...displaced].map(aged);
   const replaced = new Map(trees.filter(({ behind }) => behind < AGE_MAX).map((each) => [each.stage, each]));
   const spares = (before?.spares ?? []).map((each) => ({ ...each, spare: aged(each.spare) }));
-  lineages.delete(path);
-  lineages.set(path, { image, directory, generations, replaced, spares });
-  const [oldest] = lineages.keys();
-  if (oldest !== undefined && lineages.size > LINEAGES_MAX) discardLineage(node, oldest);
+  recyclingRecords.delete(path);
+  recyclingRecords.set(path, { image, directory, generations, replaced, spares });
+  const [oldest] = recyclingRecords.keys();
+  if (oldest !== undefined && recyclingRecords.size > LINEAGES_MAX) discardRecyclingRecord(node, oldest);
 }
 
 /**
@@ -164,14 +164,14 @@ export function endRecycling(node: NodeState, download: Download, isSuperseded: 
   const successor = node.gc.successors.get(path);
   node.gc.successors.delete(path);
   // If the `check` hook may have modified files that are hard-linked with spare trees, stop recycling at this path.
-  if (phase.kind === "held" && phase.isTouched) discardLineage(node, path);
-  const lineage = node.gc.lineages.get(path);
+  if (phase.kind === "held" && phase.isTouched) discardRecyclingRecord(node, path);
+  const record = node.gc.recyclingRecords.get(path);
   const inherited =
     successor?.stage === pending.stage && successor.inherited !== "awaited" ? successor.inherited : null;
-  if (!isSuperseded || lineage === undefined || inherited === null || inherited.stamps.length === 0)
+  if (!isSuperseded || record === undefined || inherited === null || inherited.stamps.length === 0)
     return false;
   const spare = { stage: pending.stage, behind: 0, stamps: inherited.stamps };
-  lineage.spares.unshift({ spare, until: (node.now.mono + SUPERSEDED_MS) as MonoMs });
+  record.spares.unshift({ spare, until: (node.now.mono + SUPERSEDED_MS) as MonoMs });
   return true;
 }
 
@@ -181,25 +181,25 @@ export function endRecycling(node: NodeState, download: Download, isSuperseded: 
  * may expire between one pair of versions and none between the next.
  */
 export function recycleExpiredTree(node: NodeState, { path, stage }: OldTree): boolean {
-  const lineage = node.gc.lineages.get(path);
-  if (lineage === undefined || !lineage.replaced.has(stage)) return false;
-  const spare = takeReplacedTree(lineage, stage);
-  const isUseful = spare !== null && 2 * countUnchanged(lineage, spare) >= node.config.limits.spareEntriesMin;
+  const record = node.gc.recyclingRecords.get(path);
+  if (record === undefined || !record.replaced.has(stage)) return false;
+  const spare = takeReplacedTree(record, stage);
+  const isUseful = spare !== null && 2 * countUnchanged(record, spare) >= node.config.limits.spareEntriesMin;
   if (isUseful) {
-    const last = lineage.spares.at(-1);
+    const last = record.spares.at(-1);
     dropSpares(node, path, (each) => each !== last);
     if (last !== undefined) last.until ??= (node.now.mono + node.config.limits.oldTreeGraceMs) as MonoMs;
-    lineage.spares.push({ spare, until: null });
+    record.spares.push({ spare, until: null });
   } else dropSpares(node, path, () => true);
   // Remove changed files from every spare tree, because older spare trees also share files with the tree whose grace
   // period just ended.
-  const place = { path, root: lineage.directory.root };
-  for (const { spare: each } of lineage.spares) {
+  const place = { path, root: record.directory.root };
+  for (const { spare: each } of record.spares) {
     const request = {
       kind: "trim_spare",
       place,
       spare: each,
-      present: liveVersionOf(lineage),
+      present: liveVersionOf(record),
     } as const;
     requestDisk(node, { kind: "trim_spare", path, stage: each.stage }, request);
   }
@@ -207,7 +207,7 @@ export function recycleExpiredTree(node: NodeState, { path, stage }: OldTree): b
 }
 
 /** Counts the entries of a spare tree that are unchanged in the live version. */
-function countUnchanged({ generations: { ages } }: TreeLineage, { behind }: SpareTree): number {
+function countUnchanged({ generations: { ages } }: RecyclingRecord, { behind }: SpareTree): number {
   let count = 0;
   for (let at = 0; at < ages.length; at++) if ((ages[at] ?? 0) >= behind) count += 1;
   return count;
@@ -222,7 +222,7 @@ export function handleSpareTrimmed(
   { path, stage }: Extract<GcOperation, { kind: "trim_spare" }>,
   result: DiskResult,
 ): void {
-  const entry = node.gc.lineages.get(path)?.spares.find(({ spare }) => spare.stage === stage);
+  const entry = node.gc.recyclingRecords.get(path)?.spares.find(({ spare }) => spare.stage === stage);
   if (entry === undefined) return;
   if (result.ok && result.value.kind === "trimmed")
     entry.spare = { ...entry.spare, stamps: result.value.stamps };
@@ -231,37 +231,40 @@ export function handleSpareTrimmed(
 
 /** Deletes the spare trees whose expiry time has passed. */
 export function expireSpares(node: NodeState): void {
-  for (const [path, { spares }] of node.gc.lineages)
+  for (const [path, { spares }] of node.gc.recyclingRecords)
     if (spares.length > 0) dropSpares(node, path, ({ until }) => until !== null && until <= node.now.mono);
 }
 
 function dropSpares(
   { gc, now }: NodeState,
   path: VPath,
-  matches: (entry: TreeLineage["spares"][number]) => boolean,
+  matches: (entry: RecyclingRecord["spares"][number]) => boolean,
 ): void {
-  const lineage = gc.lineages.get(path);
-  if (lineage === undefined) return;
-  for (const entry of lineage.spares.splice(0)) {
-    if (!matches(entry)) lineage.spares.push(entry);
-    else gc.oldTrees.push({ path, directory: lineage.directory, stage: entry.spare.stage, at: now.mono });
+  const record = gc.recyclingRecords.get(path);
+  if (record === undefined) return;
+  for (const entry of record.spares.splice(0)) {
+    if (!matches(entry)) record.spares.push(entry);
+    else gc.oldTrees.push({ path, directory: record.directory, stage: entry.spare.stage, at: now.mono });
   }
 }
 
-export function discardLineage(node: NodeState, path: VPath): void {
+export function discardRecyclingRecord(node: NodeState, path: VPath): void {
   dropSpares(node, path, () => true);
-  node.gc.lineages.delete(path);
+  node.gc.recyclingRecords.delete(path);
 }
 
 /** Discards the recycling state of the matching directories. Returns true if they had any spare trees. */
-export function discardLineages(node: NodeState, matches: (directory: DirectoryConfig) => boolean): boolean {
-  const matching = [...node.gc.lineages].filter(([, { directory }]) => matches(directory));
+export function discardRecyclingRecords(
+  node: NodeState,
+  matches: (directory: DirectoryConfig) => boolean,
+): boolean {
+  const matching = [...node.gc.recyclingRecords].filter(([, { directory }]) => matches(directory));
   const hadSpares = matching.some(([, { spares }]) => spares.length > 0);
-  for (const [path] of matching) discardLineage(node, path);
+  for (const [path] of matching) discardRecyclingRecord(node, path);
   return hadSpares;
 }
 
 /** Returns the stage names of the spare trees at a path. */
 export function spareStagesAt({ gc }: NodeState, path: VPath): readonly string[] {
-  return gc.lineages.get(path)?.spares.map(({ spare }) => spare.stage) ?? [];
+  return gc.recyclingRecords.get(path)?.spares.map(({ spare }) => spare.stage) ?? [];
 }

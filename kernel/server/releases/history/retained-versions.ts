@@ -30,7 +30,7 @@ import {
   versionOf,
 } from "../../../reconciliation/version.ts";
 import { endGracePeriod, deferTreeDeletion } from "../../maintenance/gc/deferred-deletion.ts";
-import { discardLineages } from "../../maintenance/gc/tree-recycling.ts";
+import { discardRecyclingRecords } from "../../maintenance/gc/tree-recycling.ts";
 import { directoryAt, type DirectoryConfig, settingsOf } from "../../../boundary/config.ts";
 import { type Download, incomingVersionOf } from "../../../block-scheduling/download-state.ts";
 import { compareVPath, keyOf, levelOf, parentOf, type VPath } from "../../../core/model/ids.ts";
@@ -320,7 +320,7 @@ export function freeDiskSpace(node: NodeState, root: RootName | null): boolean {
  */
 export function freeUnretained(node: NodeState, root: RootName | null): boolean {
   return (
-    discardLineages(node, (directory) => isInRoot(directory, root)) ||
+    discardRecyclingRecords(node, (directory) => isInRoot(directory, root)) ||
     endGracePeriod(node, ({ directory }) => isInRoot(directory, root))
   );
 }

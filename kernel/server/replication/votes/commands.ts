@@ -25,7 +25,7 @@ import {
 import { authorisedKeysFor } from "../../cluster/auth/authorised-keys.ts";
 import { sendErrorResponse, sendResponse } from "../serving/send-response.ts";
 import { type EpochChange, mayTakeSeat, seatOf, seatsFor } from "./epoch-plan.ts";
-import { isAmong } from "./lineage.ts";
+import { isAmong } from "./epoch-order.ts";
 import {
   isAvailable,
   isMajority,

@@ -13,7 +13,7 @@ import { isPeerListComplete, listedEntriesOf, serverAt } from "../../cluster/mem
 import { settingsOf } from "../../../boundary/config.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import type { DirectoryVotes } from "../../state/replication/votes.ts";
-import { holdsSeat } from "./lineage.ts";
+import { holdsSeat } from "./epoch-order.ts";
 import type { PollSummary } from "./poll-summary.ts";
 import { voterListModeOf } from "./voter-list.ts";
 

@@ -14,7 +14,7 @@ import {
 } from "../../../core/model/votes.ts";
 import type { RecordSource } from "../../state/replication/votes.ts";
 import { isDissolutionAgreed } from "./dissolution.ts";
-import { holdsSeat, isAmong, clusterOf } from "./lineage.ts";
+import { holdsSeat, isAmong, clusterOf } from "./epoch-order.ts";
 import {
   isAvailable,
   isMajority,

@@ -32,7 +32,7 @@ import { answerInquiries, isOlderRelease } from "./commands.ts";
 import { isDissolutionPossible } from "./dissolution.ts";
 import { type EpochChange, mayTakeSeat, obstacleIn, planEpochStep } from "./epoch-plan.ts";
 import { FOUNDERS_MIN, yieldsToRival } from "./founding.ts";
-import { clusterOf, isAmong } from "./lineage.ts";
+import { clusterOf, isAmong } from "./epoch-order.ts";
 import type { LoadedVotes } from "./persistence.ts";
 import {
   isAvailable,

@@ -6,7 +6,7 @@ import { type Member, majorityOf, unlessDissolved } from "../../../core/model/vo
 import { setProblem } from "../../state/monitoring/problems.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import type { DirectoryVotes } from "../../state/replication/votes.ts";
-import { isAmong } from "./lineage.ts";
+import { isAmong } from "./epoch-order.ts";
 import { isUnusedPair, voterListModeOf } from "./voter-list.ts";
 
 /** A restart or an automatic replacement takes less time than this. */

@@ -18,7 +18,7 @@ import {
 import { sendErrorResponse, sendResponse } from "../serving/send-response.ts";
 import type { DiskResult } from "../../../storage/disk-results.ts";
 import { randomVoteId, recordReply } from "./rounds.ts";
-import { holdsSeat, seatsOf } from "./lineage.ts";
+import { holdsSeat, seatsOf } from "./epoch-order.ts";
 import { encodeVoteRecord } from "../../../storage/database/vote-files.ts";
 
 const LOAD_RETRY_MS = 5_000;

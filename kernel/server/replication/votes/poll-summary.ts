@@ -18,7 +18,7 @@ import type { PeerListEntry } from "../../../gossip/peer-table.ts";
 import { listedEntriesOf } from "../../cluster/membership/roster.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import type { DirectoryVotes, Round, RoundReply } from "../../state/replication/votes.ts";
-import { holdsSeat, isAmong, isFirstEpoch } from "./lineage.ts";
+import { holdsSeat, isAmong, isFirstEpoch } from "./epoch-order.ts";
 import { responsesOf, type VoterResponse } from "./rounds.ts";
 import {
   configuredServersOf,

@@ -15,7 +15,7 @@ import type { NodeState } from "../../state/node-state.ts";
 import { schedulePollOfVoters } from "../../state/replication/votes.ts";
 import { isHandoverToOne } from "./dissolution.ts";
 import { roundDownToOdd } from "./epoch-plan.ts";
-import { isAmong } from "./lineage.ts";
+import { isAmong } from "./epoch-order.ts";
 import { type LoadedVotes, updateVoterState } from "./persistence.ts";
 import { isSilent, isMajority } from "./poll-summary.ts";
 import { awaitsImages, isObsolete } from "./unbacked-records.ts";

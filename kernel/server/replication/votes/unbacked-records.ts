@@ -15,7 +15,7 @@ import type { NodeState } from "../../state/node-state.ts";
 import type { DirectoryVotes, Round } from "../../state/replication/votes.ts";
 import { deleteRecord, type LoadedVotes, updateVoterState } from "./persistence.ts";
 import { isMajority, type PollSummary } from "./poll-summary.ts";
-import { isAmong } from "./lineage.ts";
+import { isAmong } from "./epoch-order.ts";
 import { isActiveVoter } from "./register.ts";
 import { versionFor } from "../../state/path-state.ts";
 

@@ -26,7 +26,7 @@ import {
 } from "../../cluster/membership/roster.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import type { DirectoryVotes, VoteTarget } from "../../state/replication/votes.ts";
-import { holdsSeat } from "./lineage.ts";
+import { holdsSeat } from "./epoch-order.ts";
 
 export type NamedServer = Pick<Member, "machine" | "name" | "address">;
 

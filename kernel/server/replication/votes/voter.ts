@@ -40,7 +40,7 @@ import {
   isAmong,
   isFirstEpoch,
   seatsOf,
-} from "./lineage.ts";
+} from "./epoch-order.ts";
 import { holdsVersion, isFetching, hasMissingImages } from "./unbacked-records.ts";
 import { hasMorePeersThanSeats, listedMachinesOf, voterCountOf, wantedListOf } from "./voter-list.ts";
 

@@ -26,7 +26,7 @@ import { evaluateQueuedUploads } from "../admission/admission.ts";
 import { advanceInquiries, failInquiries } from "./commands.ts";
 import { advanceEpoch } from "./epochs.ts";
 import { foundBeforeFirstSwitch, releaseFirstSwitch, reviewFoundings } from "./founding.ts";
-import { isAmong } from "./lineage.ts";
+import { isAmong } from "./epoch-order.ts";
 import { reportMajority } from "./majority-health.ts";
 import { reviewEpoch, pingFellowVoters } from "./review.ts";
 import {

@@ -13,7 +13,7 @@ import type { DiskRequest, TransferCounters } from "../../../storage/disk-reques
 export type GcState = {
   readonly oldTrees: OldTree[];
   /** Recycling state of each path with a large image (see `gc/tree-recycling.ts`), least recently updated first. */
-  readonly lineages: Map<VPath, TreeLineage>;
+  readonly recyclingRecords: Map<VPath, RecyclingRecord>;
   readonly successors: Map<VPath, RecyclingDownload>;
   readonly failedCleanups: FailedCleanup[];
   /** Image removals that failed partway, each with the time of its next retry. */
@@ -44,7 +44,7 @@ export type OldTree = {
 };
 
 /** Recycling state of a path: the live version that this process committed, and the trees that it replaced. */
-export type TreeLineage = {
+export type RecyclingRecord = {
   readonly image: ImageId;
   readonly directory: DirectoryConfig;
   readonly generations: FileGenerations;
@@ -136,7 +136,7 @@ const ZERO_TRANSFER: TransferCounters = {
 export function createGcState(now: Now, { indexCollectMs, indexCollectBytes }: Limits): GcState {
   return {
     oldTrees: [],
-    lineages: new Map(),
+    recyclingRecords: new Map(),
     successors: new Map(),
     failedCleanups: [],
     failedRemovals: [],

@@ -28,7 +28,7 @@ function setUp() {
     const each = { ...staged(stage), path };
     extend("prepare_stage", each, { kept: "leaves the spare trees alone" });
     record({ kind: "committed", descent: { ages, stamps: [1] } }, each);
-    recycling.advanceLineage(node, { ...each, pending: { ...each.pending, image: imageOf(1) } });
+    recycling.advanceRecyclingRecord(node, { ...each, pending: { ...each.pending, image: imageOf(1) } });
   }
   commit("first");
   return {
@@ -56,7 +56,7 @@ test.each<[string, (server: Server) => unknown, boolean]>([
   ["a failure", (s) => (s.download.failures = 1), false],
   ["a second preparation", (s) => s.prepare(), false],
   ["an earlier finalisation", (s) => s.extend("ready_stage"), false],
-  ["the loss of the file generations", (s) => recycling.discardLineage(s.node, A), false],
+  ["the loss of the file generations", (s) => recycling.discardRecyclingRecord(s.node, A), false],
 ])("decides whether recycled files and spare trees are still trusted after %s", (_, act, isTrusted) => {
   const server = setUp();
   server.commit("b");

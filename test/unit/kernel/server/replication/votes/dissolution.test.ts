@@ -1,6 +1,6 @@
 /** Server 0 has become the only voter of a pair, after server 2 was delisted. */
 import { expect, test } from "vitest";
-import { compareEpochs } from "../../../../../../kernel/server/replication/votes/lineage.ts";
+import { compareEpochs } from "../../../../../../kernel/server/replication/votes/epoch-order.ts";
 import { machineOf } from "../../../node-rig.ts";
 import { epochOf, idOf, namesOf, recordOf, startCluster, successorOf } from "./votes-rig.ts";
 

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { compareEpochs } from "../../../../../../kernel/server/replication/votes/lineage.ts";
+import { compareEpochs } from "../../../../../../kernel/server/replication/votes/epoch-order.ts";
 
 const epochOf = (number, cluster, seats, more = {}) => ({
   number,
