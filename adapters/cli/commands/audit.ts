@@ -25,10 +25,10 @@ import { DEFAULT_STATUSES, SYSEXIT } from "../session/exit-status.ts";
 import { withTrustedKeys } from "../session/load-credentials.ts";
 import { jsonObject } from "../../client/report/json-schema.ts";
 import {
-  originToJson,
-  formatOrigin,
+  provenanceToJson,
+  formatProvenance,
   type VersionSigners,
-} from "../../client/report/notices/version-origin.ts";
+} from "../../client/report/notices/version-provenance.ts";
 import {
   formatServerName,
   serverToJson,
@@ -329,13 +329,13 @@ async function lookUpSigners(
     if (!reading.ok) continue;
     const key = signingKeyOf(reading);
     if (!signers.has(key))
-      signers.set(key, await lookUpUntrustedSigner(command, reading.index.image, reading.origin));
+      signers.set(key, await lookUpUntrustedSigner(command, reading.index.image, reading.provenance));
   }
   return signers;
 }
 
-function signingKeyOf({ index, origin }: Extract<ReadResult, { ok: true }>): string {
-  return `${index.image} ${origin.timestamp} ${origin.signatures.join()}`;
+function signingKeyOf({ index, provenance }: Extract<ReadResult, { ok: true }>): string {
+  return `${index.image} ${provenance.timestamp} ${provenance.signatures.join()}`;
 }
 
 /** Prints the expected version, followed by the result for each server. */
@@ -376,7 +376,7 @@ function printRow(
   const detail = finding !== null && "detail" in finding ? finding.detail : stallMessage;
   const image = reading.ok ? reading.index.image : null;
   const originText = reading.ok
-    ? `  ${formatOrigin("sent", reading.index.image, reading.origin, signers.get(signingKeyOf(reading)))}`
+    ? `  ${formatProvenance("sent", reading.index.image, reading.provenance, signers.get(signingKeyOf(reading)))}`
     : "";
   const reasons = finding === null ? problems.filter(isIsolationProblem) : problems; // An unreachable server reports no problems.
   const isUnreachable = finding?.kind === "silent";
@@ -407,7 +407,7 @@ function printRow(
     ...(detail === "" ? {} : { detail }),
     ...(finding?.kind === "silent" ? connectivityToJson(server) : {}),
     ...(reasons.length === 0 ? {} : { problems: reasons }),
-    ...(reading.ok ? originToJson(reading.origin) : {}),
+    ...(reading.ok ? provenanceToJson(reading.provenance) : {}),
   });
   reporter.data(line, object);
   const differences = finding !== null && "differences" in finding ? finding.differences : [];

@@ -28,7 +28,7 @@ import {
 import { describeMissedRemovals } from "../../client/report/notices/missed-removals.ts";
 import { findStalledDownloads } from "../output/notices/stalled-downloads.ts";
 import { type Drift, renderStatus, signerKey } from "../output/terminal/status-table.ts";
-import { formatUntrustedSigner } from "../../client/report/notices/version-origin.ts";
+import { formatUntrustedSigner } from "../../client/report/notices/version-provenance.ts";
 import { printable, shortId } from "../../client/report/text-formatting.ts";
 import { type Reporter, printWarning } from "../../client/report/reporter.ts";
 import {

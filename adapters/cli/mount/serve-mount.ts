@@ -19,7 +19,7 @@ import type { VersionReader } from "../../client/blocks/version-reader.ts";
 import { osErrorName, tryOr } from "../../process/io/os-error.ts";
 import { SYSEXIT } from "../session/exit-status.ts";
 import { jsonObject } from "../../client/report/json-schema.ts";
-import { formatOrigin, type VersionSigners } from "../../client/report/notices/version-origin.ts";
+import { formatProvenance, type VersionSigners } from "../../client/report/notices/version-provenance.ts";
 import { READ_REASONS } from "../../client/report/reason-codes.ts";
 import { quoted } from "../../client/report/text-formatting.ts";
 import { lookUpUntrustedSigner } from "../../client/trust/identify-signer.ts";
@@ -54,10 +54,10 @@ export async function serveMount(
   const prepareRemoteRecord = (next: VersionReader): (() => void) =>
     prepareRecord(next, mountSignatureOf(next, command));
   const prepareOwnRecord = (next: VersionReader): (() => void) =>
-    prepareRecord(next, { signedMs: next.origin.timestamp });
+    prepareRecord(next, { signedMs: next.provenance.timestamp });
   const times = await versions.times.timesOf(version);
   const { access } = command;
-  const untrusted = await lookUpUntrustedSigner({ path, access }, first.index.image, first.origin);
+  const untrusted = await lookUpUntrustedSigner({ path, access }, first.index.image, first.provenance);
   let reserve: SpaceReservation | null = null;
   let tree: OverlayTree;
   try {
@@ -181,7 +181,7 @@ export async function serveMount(
 }
 
 function printMounted(
-  { index, origin }: VersionReader,
+  { index, provenance }: VersionReader,
   untrusted: VersionSigners,
   { wanted, location, context: { reporter } }: ActiveMount,
   isChanged: boolean,
@@ -190,13 +190,13 @@ function printMounted(
   const { directory, stateDirectory } = location;
   const description = isChanged
     ? `${path}: ${index.image}, with your uncommitted changes`
-    : formatOrigin(path, index.image, origin, untrusted);
+    : formatProvenance(path, index.image, provenance, untrusted);
   reporter.note(`${quoted(mountPoint)} shows ${description}`);
   const record = {
     directory,
     path,
     image: index.image,
-    signedMs: origin.timestamp,
+    signedMs: provenance.timestamp,
     isWritable: mode === "write",
   };
   reporter.data(null, jsonObject("mount", mountToJson(record, stateDirectory, true, isChanged)));

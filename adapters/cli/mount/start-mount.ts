@@ -107,7 +107,7 @@ async function openAndServe(
   }
   const others =
     localChanges?.record.others ??
-    (await runUpdateRoutine(findFallbackServers(first.value.origin), statusPerformers(command.access)));
+    (await runUpdateRoutine(findFallbackServers(first.value.provenance), statusPerformers(command.access)));
   const withFallbacks = withFallbackServers(command, others);
   const clusterAccess = {
     versions: createMountVersionSource(withFallbacks, wanted.path, trust.value, wanted),

@@ -17,11 +17,11 @@ export type MountSignature = Pick<MountRecord, "signedMs" | "unproved">;
  * verified them.
  */
 export function mountSignatureOf(
-  { origin }: VersionReader,
+  { provenance }: VersionReader,
   { trustedKeys }: Pick<MountCommand, "trustedKeys">,
 ): MountSignature {
-  const signatures = origin.signatures.map((each) => Buffer.from(each).toString("base64"));
-  return { signedMs: origin.timestamp, unproved: trustedKeys === null ? signatures : undefined };
+  const signatures = provenance.signatures.map((each) => Buffer.from(each).toString("base64"));
+  return { signedMs: provenance.timestamp, unproved: trustedKeys === null ? signatures : undefined };
 }
 
 /**

@@ -4,7 +4,7 @@ import type { IndexEntry } from "../../../kernel/core/index/packed.ts";
 import type { VPath } from "../../../kernel/core/model/ids.ts";
 import { DEFAULT_STATUSES, SYSEXIT } from "../session/exit-status.ts";
 import { jsonObject } from "../../client/report/json-schema.ts";
-import { originToJson, formatOrigin } from "../../client/report/notices/version-origin.ts";
+import { provenanceToJson, formatProvenance } from "../../client/report/notices/version-provenance.ts";
 import { printable, textOfPath } from "../../client/report/text-formatting.ts";
 import type { Reporter } from "../../client/report/reporter.ts";
 import { lookUpUntrustedSigner } from "../../client/trust/identify-signer.ts";
@@ -26,14 +26,14 @@ type SuccessfulRead = Extract<ReadResult, { ok: true }>;
 export async function printOrigin(
   reporter: Reporter,
   { path, access }: { readonly path: VPath; readonly access: ClusterAccess },
-  { index, origin }: SuccessfulRead,
+  { index, provenance }: SuccessfulRead,
   trust: TrustPolicy,
 ): Promise<void> {
-  const untrusted = await lookUpUntrustedSigner({ path, access }, index.image, origin);
-  if (origin.signers.length === 0) warnAboutTrustedKeysFile(trust, reporter);
+  const untrusted = await lookUpUntrustedSigner({ path, access }, index.image, provenance);
+  if (provenance.signers.length === 0) warnAboutTrustedKeysFile(trust, reporter);
   reporter.note(
-    formatOrigin(path, index.image, origin, untrusted),
-    jsonObject("image", { path, image: index.image, ...originToJson(origin) }),
+    formatProvenance(path, index.image, provenance, untrusted),
+    jsonObject("image", { path, image: index.image, ...provenanceToJson(provenance) }),
   );
 }
 

@@ -44,8 +44,8 @@ export async function downloadVersion(
   const root = write(() => mkdtempSync(join(dirname(directory), ".tmp.ciruela-get-"))) as RootName;
   async function download(): Promise<api.Download> {
     // The index comes first, because finding the newest version can take several reads.
-    const { index, origin } = await readVersion(call, path, { kind: "index" }, options);
-    const from = { access, features, deadlineMs, entryPoints: [origin.address], keepsIndex: true };
+    const { index, provenance } = await readVersion(call, path, { kind: "index" }, options);
+    const from = { access, features, deadlineMs, entryPoints: [provenance.address], keepsIndex: true };
     const wanted = { kind: "tree", root, name: "tree", stage: "00000000" } as const;
     // The signer of a kept version has been checked. Otherwise, the reader may move on to a newer version.
     const read = await (options.version === undefined

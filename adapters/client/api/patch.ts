@@ -44,7 +44,7 @@ export async function patchFiles(
       attempts += 1;
       const computed = typeof given === "function" ? await computeEdits(call, path, base, given) : given;
       if (computed instanceof CiruelaError) {
-        const { timestamp } = base.origin;
+        const { timestamp } = base.provenance;
         if (computed.code !== "gone" || timestamp === goneAt || performance.now() >= redoUntil)
           throw computed;
         goneAt = timestamp;

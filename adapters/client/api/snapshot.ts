@@ -33,7 +33,7 @@ export type OpenSnapshot = {
 
 export function openSnapshot(call: Call, path: VPath, base: BaseVersion): OpenSnapshot {
   const [{ settings }, { index, text }] = [call, base];
-  const entryPoints = [...new Set([base.origin.address, ...base.entryPoints])];
+  const entryPoints = [...new Set([base.provenance.address, ...base.entryPoints])];
   const originals = new Map<ByteString, Uint8Array>();
   let opening: ReturnType<typeof openVersion> | undefined;
   let entries: readonly api.Entry[] | undefined;

@@ -1,14 +1,14 @@
 /**
  * The interface through which a mount reads one version of a directory: the whole index up front, and blocks on demand.
  */
-import type { IndexOrigin } from "../../../kernel/client/read/reader.ts";
+import type { IndexProvenance } from "../../../kernel/client/read/reader.ts";
 import type { PackedIndex } from "../../../kernel/core/index/packed.ts";
 
 export type VersionReader = {
   readonly index: PackedIndex;
   /** The encoded index, as the server sent it. */
   readonly text: Uint8Array;
-  readonly origin: IndexOrigin;
+  readonly provenance: IndexProvenance;
   /**
    * The mtime of each entry on the server that sent the index, in milliseconds since the Unix epoch. It is 0 for
    * directories and missing files, and the root has the latest time. Null if the times were not requested, or no server

@@ -241,9 +241,9 @@ export class DeploymentSession {
       },
       identify: (place, signings) =>
         at(place, ({ trust }) => Promise.all(signings.map((each) => identifySigner(each, trust)))),
-      identifyBase: (place, { index, origin }) =>
+      identifyBase: (place, { index, provenance }) =>
         at(place, ({ settings, trust }) =>
-          lookUpSigner(trustScopeOf(settings, place.path), index.image, origin, trust),
+          lookUpSigner(trustScopeOf(settings, place.path), index.image, provenance, trust),
         ),
       inheritRecord: (version) => at(this.#origin as Place, (context) => inheritRecord(context, version)),
       signRecord: (place, payload) =>

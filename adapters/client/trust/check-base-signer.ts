@@ -72,13 +72,13 @@ function isFirstMention(reporter: Reporter, subject: string): boolean {
  */
 export async function checkSignerOfRead(
   scope: SignerLookup,
-  { index: { image }, origin }: Extract<ReadResult, { ok: true }>,
+  { index: { image }, provenance }: Extract<ReadResult, { ok: true }>,
   trust: TrustPolicy,
   reporter: Reporter,
   isRevocationHandled = false,
 ): Promise<string | null> {
   return checkBaseSigner(
-    { scope, image, trust, isRevocationHandled, signer: await lookUpSigner(scope, image, origin, trust) },
+    { scope, image, trust, isRevocationHandled, signer: await lookUpSigner(scope, image, provenance, trust) },
     reporter,
   );
 }

@@ -6,7 +6,7 @@ import {
 } from "../../../kernel/client/deployment/history.ts";
 import {
   signatureChecksFor,
-  type IndexOrigin,
+  type IndexProvenance,
   type SignerMatches,
   findSigners,
   type TrustedSigners,
@@ -26,7 +26,7 @@ import { createStatusClient } from "../connection/status-client.ts";
 import { NO_TRUST, type TrustPolicy, type SignerLookup, trustScopeOf } from "./trusted-keys.ts";
 
 /** The timestamp and signatures that a server lists for a version. */
-export type VersionSignatures = Pick<IndexOrigin, "timestamp" | "signatures">;
+export type VersionSignatures = Pick<IndexProvenance, "timestamp" | "signatures">;
 
 /** Maximum number of the user's hosts to query for the signing key. */
 const QUERIED_HOSTS_MAX = 3;
@@ -85,10 +85,15 @@ export async function lookUpSigner(
 export async function lookUpUntrustedSigner(
   { path, access }: Pick<SignerLookup, "path" | "access">,
   image: ImageId,
-  origin: IndexOrigin,
+  provenance: IndexProvenance,
 ): Promise<VersionSigner> {
-  if (origin.signers.length > 0 || origin.address === null) return UNKNOWN_SIGNER;
-  return lookUpSigner(trustScopeOf({ access, entryPoints: [origin.address] }, path), image, origin, NO_TRUST);
+  if (provenance.signers.length > 0 || provenance.address === null) return UNKNOWN_SIGNER;
+  return lookUpSigner(
+    trustScopeOf({ access, entryPoints: [provenance.address] }, path),
+    image,
+    provenance,
+    NO_TRUST,
+  );
 }
 
 /**

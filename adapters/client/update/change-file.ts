@@ -27,7 +27,7 @@ import { errnoOf } from "../../process/io/os-error.ts";
 import { removeQuietly } from "../../disk/remove-directory.ts";
 import { promptToTrustSigner, checkBaseSigner } from "../trust/check-base-signer.ts";
 import { jsonObject } from "../report/json-schema.ts";
-import { formatNewerVersionConflict } from "../report/notices/version-origin.ts";
+import { formatNewerVersionConflict } from "../report/notices/version-provenance.ts";
 import { lookUpSigner } from "../trust/identify-signer.ts";
 import {
   isWriteError,
@@ -299,13 +299,13 @@ function sizeOfRegularFile(path: string): number {
 /** Checks the signer of the base version, prompting if possible. Returns null if the change may proceed. */
 async function checkSigner(
   { command, prompt, reporter }: FileChangeContext,
-  { index, origin }: BaseVersion,
+  { index, provenance }: BaseVersion,
   trust: TrustPolicy,
 ): Promise<FileChangeResult | null> {
-  if (origin.signers.length > 0) return null;
+  if (provenance.signers.length > 0) return null;
   const scope = trustScopeOf(command, command.path);
   const { image } = index;
-  const base = { scope, image, trust, signer: await lookUpSigner(scope, image, origin, trust) };
+  const base = { scope, image, trust, signer: await lookUpSigner(scope, image, provenance, trust) };
   if (prompt !== undefined && !trust.mustBeSigned) {
     const message = "you do not trust the signer of the current version: nothing was changed";
     return (await promptToTrustSigner(base, reporter, prompt))

@@ -16,7 +16,7 @@ import {
   formatNewerVersionConflict,
   formatWaitingForNewerVersion,
   formatWaitingForRollout,
-} from "../report/notices/version-origin.ts";
+} from "../report/notices/version-provenance.ts";
 import { type Reporter, displayId } from "../report/reporter.ts";
 import { printable } from "../report/text-formatting.ts";
 import { applyReport, createOutputState, type OutputState } from "../report/upload-state.ts";

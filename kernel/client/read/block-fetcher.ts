@@ -467,10 +467,10 @@ function finish(state: ReaderState, found: VerifiedIndex): void {
 
 export function completeRead(
   state: ReaderState,
-  { index, text, origin }: VerifiedIndex,
+  { index, text, provenance }: VerifiedIndex,
   file: { readonly bytes: Uint8Array; readonly executable: boolean } | null,
 ): void {
-  const { address } = origin;
+  const { address } = provenance;
   assert(address !== null, "a completed read has the address of the server that sent its index");
-  endRead(state, { ok: true, index, text, file, origin: { ...origin, address } });
+  endRead(state, { ok: true, index, text, file, provenance: { ...provenance, address } });
 }

@@ -110,8 +110,8 @@ export function handleSuppliedIndexChecked(state: ReaderState, text: Uint8Array,
   const index = result.ok && result.value.kind === "index" ? result.value.index : null;
   if (index !== null && index.image === state.config.version) {
     const hosts = new Map();
-    const origin = { address: null, ...UNLISTED, signers: [], hosts };
-    return beginBlockFetch(state, { index, text, hosts, origin });
+    const provenance = { address: null, ...UNLISTED, signers: [], hosts };
+    return beginBlockFetch(state, { index, text, hosts, provenance });
   }
   const detail = result.ok ? "the saved index belongs to a different version" : result.detail;
   endRead(state, { ok: false, code: "index_invalid", detail, text });

@@ -20,9 +20,9 @@ const MTIME_TIMEOUT_MS = 5_000;
  */
 const TIME_MS_MAX = 9e12;
 
-export function needsMtimes(times: boolean | VersionRank, { index, origin }: VerifiedIndex): boolean {
+export function needsMtimes(times: boolean | VersionRank, { index, provenance }: VerifiedIndex): boolean {
   if (typeof times === "boolean") return times;
-  return times.image !== index.image || times.timestamp !== origin.timestamp;
+  return times.image !== index.image || times.timestamp !== provenance.timestamp;
 }
 
 /**

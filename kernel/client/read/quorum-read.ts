@@ -65,9 +65,9 @@ export function continueAfterQuorumRead(state: ReaderState, verified: VerifiedIn
   if (quorumRead === null) return beginBlockFetch(state, verified);
   if (quorumRead.kind === "pending") return void (quorumRead.verified = verified);
   const { newest } = quorumRead;
-  const { index, origin } = verified;
-  const isNewer = newest.image !== index.image && newest.timestamp > (origin.timestamp ?? 0);
-  const address = isNewer ? (newest.address ?? origin.address) : null;
+  const { index, provenance } = verified;
+  const isNewer = newest.image !== index.image && newest.timestamp > (provenance.timestamp ?? 0);
+  const address = isNewer ? (newest.address ?? provenance.address) : null;
   const verdict = state.config.attempt === undefined ? {} : { verdict: quorumRead.verdict };
-  beginBlockFetch(state, { ...verified, origin: { ...origin, newest: { address }, ...verdict } });
+  beginBlockFetch(state, { ...verified, provenance: { ...provenance, newest: { address }, ...verdict } });
 }

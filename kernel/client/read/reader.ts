@@ -93,7 +93,7 @@ export { uploadPayload } from "../../signatures/payload.ts";
 export {
   READ_RESPONSE_TIMEOUT_MS,
   createReader,
-  type IndexOrigin,
+  type IndexProvenance,
   type ReadResult,
   type ReaderConfig,
   type ReaderState,
@@ -138,13 +138,13 @@ export function readResultOf(state: ReaderState): ReadResult | null {
   return state.result;
 }
 
-export type OpenedIndex = Pick<VerifiedIndex, "index" | "text" | "origin"> & Pick<ReaderState, "times">;
+export type OpenedIndex = Pick<VerifiedIndex, "index" | "text" | "provenance"> & Pick<ReaderState, "times">;
 
 /** Returns the version that a mount's reader has opened, or null until the reader has emitted the `ready` effect. */
 export function openedIndexOf({ blockSources, found, times }: ReaderState): OpenedIndex | null {
   if (blockSources === null || found === null) return null;
-  const { index, text, origin } = found;
-  return { index, text, origin, times };
+  const { index, text, provenance } = found;
+  return { index, text, provenance, times };
 }
 
 export function wakeAt(state: ReaderState): MonoMs {

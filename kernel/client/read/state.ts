@@ -82,7 +82,7 @@ export type ReadResult =
       readonly text: Uint8Array;
       /** The requested file. Null if it does not exist, or if no file was requested. */
       readonly file: { readonly bytes: Uint8Array; readonly executable: boolean } | null;
-      readonly origin: IndexOrigin & { readonly address: Address };
+      readonly provenance: IndexProvenance & { readonly address: Address };
     }
   | {
       readonly ok: false;
@@ -93,7 +93,7 @@ export type ReadResult =
     };
 
 /** The server that sent the index, and the signatures that it lists for the image. */
-export type IndexOrigin = {
+export type IndexProvenance = {
   /** The server's address, or null if the caller supplied the index. */
   readonly address: Address | null;
   /** Time of the newest signature in Unix milliseconds, or null if the server does not list the image. */
@@ -208,7 +208,7 @@ export type CandidateIndex = {
   readonly root?: BuildRef | undefined;
 };
 
-export type VerifiedIndex = CandidateIndex & { readonly origin: IndexOrigin };
+export type VerifiedIndex = CandidateIndex & { readonly provenance: IndexProvenance };
 
 /** A fetch of the image's modification times that is in progress. */
 export type MtimeFetch = {
@@ -283,7 +283,7 @@ export type ReaderState = {
   /** The listing that was requested together with the index. Its response is null until it has arrived. */
   earlyListing: { readonly conn: ConnId; response: Response | null } | null;
   candidate: CandidateIndex | null;
-  /** The verified index in use, and its origin. It is kept when the reader moves on to another server. */
+  /** The verified index in use, and its provenance. It is kept when the reader moves on to another server. */
   found: VerifiedIndex | null;
   /** True if the current server sent the index in `found` and has not refused any of its blocks. */
   current: boolean;

@@ -7,7 +7,7 @@
 import { type ConnId, type VPath, nameOf, parentOf } from "../../core/model/ids.ts";
 import {
   type IncomingVersion,
-  type IndexOrigin,
+  type IndexProvenance,
   type OperationOf,
   type ReaderRequestTag,
   type ReaderState,
@@ -136,7 +136,7 @@ export function verifySignatures(
 export function acceptIndex(
   state: ReaderState,
   conn: ConnId,
-  { timestamp, signatures, arriving: newer }: Pick<IndexOrigin, "timestamp" | "signatures" | "arriving">,
+  { timestamp, signatures, arriving: newer }: Pick<IndexProvenance, "timestamp" | "signatures" | "arriving">,
   validity: readonly boolean[],
 ): void {
   const { candidate, config } = state;
@@ -151,7 +151,7 @@ export function acceptIndex(
     return abandonCurrentServer(state, "not_signed", reason);
   }
   const { hasCanaryPlan, ...verified } = candidate;
-  const origin = {
+  const provenance = {
     address,
     timestamp,
     signatures,
@@ -163,6 +163,6 @@ export function acceptIndex(
   };
   continueAfterQuorumRead(state, {
     ...verified,
-    origin: hasCanaryPlan ? { ...origin, hasCanaryPlan } : origin,
+    provenance: hasCanaryPlan ? { ...provenance, hasCanaryPlan } : provenance,
   });
 }

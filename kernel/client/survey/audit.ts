@@ -174,8 +174,8 @@ export function chooseExpectedImage(results: readonly ReadResult[]): AuditExpect
   const valid = results.filter((each) => each.ok);
   const [best] = valid.toSorted(
     (a, b) =>
-      Math.min(1, b.origin.signers.length) - Math.min(1, a.origin.signers.length) ||
-      (b.origin.timestamp ?? 0) - (a.origin.timestamp ?? 0) ||
+      Math.min(1, b.provenance.signers.length) - Math.min(1, a.provenance.signers.length) ||
+      (b.provenance.timestamp ?? 0) - (a.provenance.timestamp ?? 0) ||
       (a.index.image < b.index.image ? -1 : 1),
   );
   return best === undefined ? null : { image: best.index.image, index: best.index };

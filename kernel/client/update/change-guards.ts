@@ -122,12 +122,12 @@ export type BaseVerdict = { readonly refusal: RefusedBase | null; readonly root:
 export function* examineBase(
   intent: ChangeIntent,
   path: VPath,
-  { index, origin, entryPoints }: BaseVersion,
+  { index, provenance, entryPoints }: BaseVersion,
   named: string | null,
 ): UpdateRoutine<BaseVerdict> {
-  if (origin.isOwn === true || (named !== null && index.image.startsWith(named)))
-    return { refusal: null, root: origin.root };
-  const page = yield* runTask("page", { address: origin.address, target: historyPagePath(path) });
+  if (provenance.isOwn === true || (named !== null && index.image.startsWith(named)))
+    return { refusal: null, root: provenance.root };
+  const page = yield* runTask("page", { address: provenance.address, target: historyPagePath(path) });
   const listed = parseListedVersions(page ?? {}, path).find(({ image }) => image === index.image);
   const refusal = listed === undefined ? null : yield* findRefusal(intent, listed, entryPoints);
   return { refusal, root: listedRootOf(listed) };

@@ -117,7 +117,7 @@ export function* applyChange<Exit>(
     });
     if (refusal !== null) return { kind: "refused", refusal };
     const replaced = { ...replacedVersionOf(base), tree: base.index };
-    const origin = { parent: { image, timestamp: base.origin.timestamp ?? 0 }, ...(root && { root }) };
+    const origin = { parent: { image, timestamp: base.provenance.timestamp ?? 0 }, ...(root && { root }) };
     const options = { redosLeft, origin, ...(isExclusive ? { isExclusive } : {}) };
     const result: ReplaceResult = yield* replaceVersion(
       yield* remaining(),

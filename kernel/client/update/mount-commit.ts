@@ -197,8 +197,8 @@ export function* commitMountChanges<Sealed extends SealedTree, Failure>(
         current = yield* cluster.newest(entryPoints, yield* remainingTime(deadline));
       }
       if (!current.ok) return { kind: "unreadable", failure: current.failure };
-      const { index, origin } = current;
-      after = origin.timestamp ?? 0;
+      const { index, provenance } = current;
+      after = provenance.timestamp ?? 0;
       if (!index.image.startsWith(oldImage ?? "")) return { kind: "mismatch", current: index.image };
       const isRival = !ownImages.has(index.image);
       if (isRival && redo <= 0) return { kind: "superseded", by: index.image };
@@ -266,10 +266,10 @@ export function* commitMountChanges<Sealed extends SealedTree, Failure>(
 }
 
 function predates(
-  { index, origin }: BaseVersion,
+  { index, provenance }: BaseVersion,
   { mounted, mountedAt }: Pick<MountChanges<SealedTree>, "mounted" | "mountedAt">,
 ): boolean {
-  return index.image !== mounted.image && (origin.timestamp ?? mountedAt) < mountedAt;
+  return index.image !== mounted.image && (provenance.timestamp ?? mountedAt) < mountedAt;
 }
 
 /**
@@ -307,7 +307,7 @@ export function createVersionQueries({
       const attempt = { id, first: after + 1, last: Number.MAX_SAFE_INTEGER };
       const request = { entryPoints, deadlineMs: SURVEY_TIMEOUT_MS, wantsNewest: true, attempt };
       const read = yield* runTask("read", { ...request, wanted: { kind: "index" } });
-      const verdict = read.ok ? read.origin.verdict : undefined;
+      const verdict = read.ok ? read.provenance.verdict : undefined;
       return verdict === "unknown" ? null : verdict === "made";
     },
     *surveyMounted(image) {

@@ -1,6 +1,6 @@
 /** Reads the version on which a change will be based: the newest one, even if the entry point is behind. */
 import type { ImageId, VPath } from "../../core/model/ids.ts";
-import type { IndexOrigin, ReadResult, ReadTarget } from "../read/reader.ts";
+import type { IndexProvenance, ReadResult, ReadTarget } from "../read/reader.ts";
 import { mergeReleaseHistories } from "../survey/release-history.ts";
 import { chooseRolloutFallback } from "../survey/release-plan.ts";
 import type { SurveyedServer } from "../survey/survey.ts";
@@ -85,27 +85,27 @@ export function* readBaseVersion(
       ({ entryPoints } = target);
       continue;
     }
-    const { index, origin } = result;
-    const version = { image: index.image, timestamp: origin.timestamp ?? 0 };
+    const { index, provenance } = result;
+    const version = { image: index.image, timestamp: provenance.timestamp ?? 0 };
     const newer =
-      origin.newest !== undefined || isRedirected
-        ? (origin.newest?.address ?? null)
-        : yield* findServerWithNewerVersion(target.path, version, origin.address);
+      provenance.newest !== undefined || isRedirected
+        ? (provenance.newest?.address ?? null)
+        : yield* findServerWithNewerVersion(target.path, version, provenance.address);
     if (newer !== null && ++staleReads <= STALE_READS_MAX) {
       // Voters see a version before it has spread, and it usually reaches the entry point within a moment.
-      if (unreachable.has(newer) || (origin.newest !== undefined && staleReads === 1))
+      if (unreachable.has(newer) || (provenance.newest !== undefined && staleReads === 1))
         yield* sleep(retryDelayMs);
       else entryPoints = [newer];
       continue;
     }
-    const { arriving } = origin;
+    const { arriving } = provenance;
     const waitedMs = (yield* currentTime()) - startedAt;
     const notice: UpdateNotice | null =
-      origin.hasCanaryPlan === true && !awaitsRollout
+      provenance.hasCanaryPlan === true && !awaitsRollout
         ? null
         : arriving?.hasSource === true
           ? { kind: "awaiting_version", image: arriving.image }
-          : origin.hasCanaryPlan === true &&
+          : provenance.hasCanaryPlan === true &&
               isRollingOut(
                 yield* runTask("survey", { entryPoints, deadlineMs: ROLLOUT_SURVEY_MS }),
                 index.image,
@@ -115,7 +115,7 @@ export function* readBaseVersion(
     if (notice?.kind === "awaiting_rollout" && waitedMs >= waitMs && waitMs > 0)
       return { ok: false, code: "deadline", detail: `the canary rollout of ${index.image} has not ended` };
     // With voters, any server can take over the change if the one that has the version fails.
-    const fallbacks = isRedirected && origin.newest !== undefined ? target.entryPoints : [];
+    const fallbacks = isRedirected && provenance.newest !== undefined ? target.entryPoints : [];
     if (notice === null || waitedMs >= waitMs)
       return { ...result, entryPoints: [...entryPoints, ...fallbacks] };
     if (!hasNotified && waitedMs >= WAIT_NOTICE_DELAY_MS) {
@@ -153,8 +153,8 @@ export function* readNextBase(
     const isUnchanged =
       base.ok &&
       base.index.image === superseded?.index.image &&
-      base.origin.timestamp === superseded.origin.timestamp;
-    if (!isUnchanged || base.origin.arriving !== null || reads === STALE_READS_MAX) return base;
+      base.provenance.timestamp === superseded.provenance.timestamp;
+    if (!isUnchanged || base.provenance.arriving !== null || reads === STALE_READS_MAX) return base;
     yield* sleep(reads * RETRY_DELAY_MS);
   }
 }
@@ -163,7 +163,7 @@ export function* readNextBase(
  * Returns the timestamp of the server's newest version, including one that it is still downloading, in Unix
  * milliseconds. A change must be signed with a later timestamp.
  */
-export function newestTimestampOf({ timestamp, arriving }: IndexOrigin): number {
+export function newestTimestampOf({ timestamp, arriving }: IndexProvenance): number {
   return Math.max(timestamp ?? 0, arriving?.timestamp ?? 0);
 }
 
@@ -171,6 +171,6 @@ export function newestTimestampOf({ timestamp, arriving }: IndexOrigin): number 
  * Returns true if a majority of the voters has confirmed that no newer version exists. Only then may a change that leaves the version as it
  * is succeed without an upload.
  */
-export function isConfirmedNewest({ origin }: BaseVersion): boolean {
-  return origin.newest?.address === null;
+export function isConfirmedNewest({ provenance }: BaseVersion): boolean {
+  return provenance.newest?.address === null;
 }

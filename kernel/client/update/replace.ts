@@ -106,9 +106,9 @@ export type ReplaceResult = {
   readonly blockedBy: ImageId | null;
 };
 
-export function replacedVersionOf({ index, origin, entryPoints }: BaseVersion): ReplacedVersion {
-  const { arriving, address, hosts } = origin;
-  const newest = newestTimestampOf(origin);
+export function replacedVersionOf({ index, provenance, entryPoints }: BaseVersion): ReplacedVersion {
+  const { arriving, address, hosts } = provenance;
+  const newest = newestTimestampOf(provenance);
   return {
     image: index.image,
     newest,

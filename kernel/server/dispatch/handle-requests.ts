@@ -76,7 +76,7 @@ export function handleRequest(node: NodeState, conn: ConnId, id: number, message
         return sendErrorResponse(node, requester, "too_many_watches");
       const { path, image, timestamp, signatures, canary, record } = message;
       const upload: Upload = {
-        origin: {
+        sender: {
           kind: "client",
           conn,
           request: id,

@@ -33,14 +33,14 @@ export function cancellationTimeOf({ records, catalog, config, now }: NodeState,
 }
 
 /** Returns true if the upload's version was halted, or if its command started before a cancellation or a rollback. */
-export function isCancelledUpload(node: NodeState, { path, version, origin }: Upload): boolean {
+export function isCancelledUpload(node: NodeState, { path, version, sender }: Upload): boolean {
   const entry = getEntry(node.catalog, path);
   // A canary keeps a halted version, and may have to repair it.
   if (entry.committed !== null && compareVersions(entry.committed, version) === 0) return false;
   if (isHalted(node, path, version)) return true;
-  if (origin.kind !== "client" || headOf(entry)?.image === version.image) return false;
-  if (origin.startedAt !== undefined) return hasRolledBackSince(node, path, origin.startedAt);
-  return origin.isDated === true && version.timestamp < (cancellationTimeOf(node, path) ?? 0);
+  if (sender.kind !== "client" || headOf(entry)?.image === version.image) return false;
+  if (sender.startedAt !== undefined) return hasRolledBackSince(node, path, sender.startedAt);
+  return sender.isDated === true && version.timestamp < (cancellationTimeOf(node, path) ?? 0);
 }
 
 /**

@@ -138,7 +138,7 @@ export function isAuthorised(
   const keys: readonly string[] = authorisedKeysFor(
     auth.keys,
     directory,
-    { origin: { kind: from }, version: { timestamp: statement.time } },
+    { sender: { kind: from }, version: { timestamp: statement.time } },
     now,
   );
   return keys.includes(key);

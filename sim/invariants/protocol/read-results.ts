@@ -75,11 +75,11 @@ export function createReadChecker(
 
   function checkVersion({
     index: { image },
-    origin,
-  }: Pick<OpenedIndex, "index" | "origin">): Host | undefined {
+    provenance,
+  }: Pick<OpenedIndex, "index" | "provenance">): Host | undefined {
     const signatures = model.signaturesOf(path, image);
     if (isSigned && signatures.length === 0) fail("wrong_reading", "accepted an unsigned image");
-    const host = origin.address && world.network.endpointAt(origin.address)?.name;
+    const host = provenance.address && world.network.endpointAt(provenance.address)?.name;
     if (!host) return undefined;
     if (
       key === "stranger" &&

@@ -164,7 +164,7 @@ function* changeThroughMount(run: ChangeRun): UpdateRoutine<Change["ending"]> {
         earlier,
         *seal(tree: IndexBody) {
           // A merge omits our files if a later version seems to have reverted them. `change_lost` judges that.
-          const isLater = (current.origin.timestamp ?? 0) > (mounted.origin.timestamp ?? 0);
+          const isLater = (current.provenance.timestamp ?? 0) > (mounted.provenance.timestamp ?? 0);
           const added = isLater && isSameTree(tree, current.index) ? [] : ownFiles;
           const merged = sealedTreeOf(run, new Map([...observer.contentOf(current.index.image), ...added]));
           assert(isSameTree(tree, merged.tree), "a merge adds the mount's files to the current version");
@@ -173,7 +173,7 @@ function* changeThroughMount(run: ChangeRun): UpdateRoutine<Change["ending"]> {
         },
         warnAboutSecrets: () => sleep(0),
         beginLog: () => log,
-        mountedAt: mounted.origin.timestamp ?? 0,
+        mountedAt: mounted.provenance.timestamp ?? 0,
         newAttemptId: () => toHex(Uint8Array.from({ length: 16 }, () => nextUint32(ids))),
       },
       cluster,

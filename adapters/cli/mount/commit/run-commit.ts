@@ -88,7 +88,7 @@ export async function runCommit(
       mounted,
       changed: replacementOf(changed.tree, changed.printed),
       earlier,
-      mountedAt: source.version.origin.timestamp ?? 0,
+      mountedAt: source.version.provenance.timestamp ?? 0,
       newAttemptId: () => randomBytes(16).toString("hex"),
       seal: (tree) => locally(async () => replacementOf(tree, await serialiseTree(tree))),
       warnAboutSecrets: () =>

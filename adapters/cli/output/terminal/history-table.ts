@@ -2,7 +2,7 @@
 import { printFingerprint } from "../../../crypto/ssh-keys/public-keys.ts";
 import { pluralise } from "../../../plural.ts";
 import { formatBytes, printable, shortId } from "../../../client/report/text-formatting.ts";
-import { formatSignerNames } from "../../../client/report/notices/version-origin.ts";
+import { formatSignerNames } from "../../../client/report/notices/version-provenance.ts";
 import { joinNames, keyName, relativeTime } from "../../../client/report/format.ts";
 import { createServerNames } from "../../../client/report/server-names.ts";
 import { describeUnresponsiveServers, type SurveyedServer } from "../../../client/report/server-state.ts";

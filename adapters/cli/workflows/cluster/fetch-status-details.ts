@@ -25,7 +25,7 @@ import type { SecurityMode } from "../../../../kernel/boundary/security-mode.ts"
 import type { Annotations } from "../../../../kernel/core/model/record.ts";
 import { releaseIdOf } from "../../../../kernel/core/model/release.ts";
 import { recordSurvey, type BuildIds } from "../../../../kernel/client/deployment/build-ids.ts";
-import { formatSignerNames } from "../../../client/report/notices/version-origin.ts";
+import { formatSignerNames } from "../../../client/report/notices/version-provenance.ts";
 import { compareNames, groupBy } from "../../../client/report/format.ts";
 import { type ClusterDetails, type Drift, signerKey } from "../../output/terminal/status-table.ts";
 import {

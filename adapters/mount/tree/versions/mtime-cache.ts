@@ -60,9 +60,9 @@ export function openMtimeCache(path: VPath, entryPoints: readonly string[]): Mti
   const parent = clientCacheDirectory();
   const directory = parent === null ? null : join(parent, "times");
   const prefix = createHash("sha256").update(path).digest("hex").slice(0, NAME_DIGITS);
-  const clusterOf = ({ origin }: VersionReader): readonly string[] => [
+  const clusterOf = ({ provenance }: VersionReader): readonly string[] => [
     ...entryPoints,
-    ...origin.hosts.keys(),
+    ...provenance.hosts.keys(),
   ];
 
   /** Finds the cache entry for this directory and cluster. */
@@ -84,7 +84,7 @@ export function openMtimeCache(path: VPath, entryPoints: readonly string[]): Mti
   }
 
   return {
-    async timesOf(version, signedMs = version.origin.timestamp) {
+    async timesOf(version, signedMs = version.provenance.timestamp) {
       const { index, times: serverTimes } = version;
       const times = timesOfSignature(index, signedMs);
       if (serverTimes !== null) applyServerTimes(version, serverTimes, times);
@@ -124,7 +124,7 @@ export function openMtimeCache(path: VPath, entryPoints: readonly string[]): Mti
       const cluster = clusterOf(version);
       const found = find(cluster);
       const { image } = version.index;
-      const signed = version.origin.timestamp;
+      const signed = version.provenance.timestamp;
       if (signed !== null && found?.note.image === image && found.note.signed === signed) return;
       const name =
         found?.name ??

@@ -150,7 +150,7 @@ function* attemptRelease(
   const live = yield* awaitTask(reading);
   if (!live.ok || kept?.ok !== true) return yield* resign("unreadable");
   const restore = planRetainedRollback(
-    { index: live.index, origin: current },
+    { index: live.index, provenance: current },
     kept.index,
     view.responding,
     yield* wallTime(run),

@@ -56,5 +56,5 @@ function* readListedVersion(
   const sources = readableAddressesOf(servers.filter(({ address }) => holders.includes(address)));
   const deadlineMs = Math.min(READ_TIMEOUT_MS, (yield* remainingTime(run.deadline)) / 2);
   const read = yield* runTask("index", { version: { image, holders, sources }, deadlineMs });
-  return read.ok ? { ...read, origin: { ...read.origin, timestamp } } : read;
+  return read.ok ? { ...read, provenance: { ...read.provenance, timestamp } } : read;
 }

@@ -15,7 +15,7 @@ import {
 } from "../../survey/release-history.ts";
 import type { SurveyedServer, ListedVersion } from "../../survey/survey.ts";
 import type { ByteString } from "../../../core/base/text.ts";
-import type { IndexOrigin } from "../../read/reader.ts";
+import type { IndexProvenance } from "../../read/reader.ts";
 import type { UploadJob } from "../../upload/uploader.ts";
 import { isInRollout } from "../../survey/release-plan.ts";
 import { canStandIn, planRetention, type RetainInput, type RetainPlan, filesOf } from "./retain-plan.ts";
@@ -38,7 +38,7 @@ export type PlanNotice =
 export function planRetainedImages(
   settings: ImageSettings,
   build: IndexBody,
-  base: { readonly index: PackedIndex; readonly origin: Pick<IndexOrigin, "timestamp"> } | null,
+  base: { readonly index: PackedIndex; readonly provenance: Pick<IndexProvenance, "timestamp"> } | null,
   servers: readonly SurveyedServer[],
   now: number,
 ): {
@@ -51,10 +51,14 @@ export function planRetainedImages(
   const liveSince =
     usable === null
       ? now
-      : liveSinceOf({ image: usable.index.image, timestamp: usable.origin.timestamp ?? now }, servers, now);
+      : liveSinceOf(
+          { image: usable.index.image, timestamp: usable.provenance.timestamp ?? now },
+          servers,
+          now,
+        );
   const times =
     usable !== null && requiresApproval(servers)
-      ? reproducibleTimesOf(usable.index.image, usable.origin.timestamp ?? now, servers)
+      ? reproducibleTimesOf(usable.index.image, usable.provenance.timestamp ?? now, servers)
       : { liveSince, now };
   const plan = planRetention({ ...settings, base: usable?.index ?? null, build, ...times });
   const notices: PlanNotice[] = [];
@@ -65,7 +69,7 @@ export function planRetainedImages(
   if (
     usable !== null &&
     refused !== null &&
-    refused.timestamp > (usable.origin.timestamp ?? 0) &&
+    refused.timestamp > (usable.provenance.timestamp ?? 0) &&
     servers.some((each) => servedImageOf(each) === refused.image)
   )
     notices.push({ kind: "base_unusable", cause: "rejected", image: refused.image });
@@ -197,7 +201,7 @@ export type RetainedRollback = ImageSettings & { readonly dropsRetained: boolean
  * `isTrusted` is false if the user must not sign the files of `live`.
  */
 export function planRetainedRollback(
-  live: { readonly index: PackedIndex; readonly origin: Pick<IndexOrigin, "timestamp"> },
+  live: { readonly index: PackedIndex; readonly provenance: Pick<IndexProvenance, "timestamp"> },
   kept: PackedIndex,
   servers: readonly SurveyedServer[],
   now: number,

@@ -131,7 +131,7 @@ export function* observe(
   // The read may have waited for a download or a rollout, and the survey then describes an earlier state.
   const isCurrent = (server: SurveyedServer): boolean =>
     base.ok && servedImageOf(server) === base.index.image && server.versions?.[0]?.isUnverified !== true;
-  const isHeld = base.ok && base.origin.hasCanaryPlan === true && base.origin.arriving !== null;
+  const isHeld = base.ok && base.provenance.hasCanaryPlan === true && base.provenance.arriving !== null;
   const isFresh = base.ok ? servers.length > 0 && servers.every(isCurrent) && !isHeld : !isAbsent(base);
   return { base, servers: isFresh ? servers : relevant(yield* runTask("survey", request)) };
 }

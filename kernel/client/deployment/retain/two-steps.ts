@@ -149,7 +149,7 @@ function* advance(run: Deployment): UpdateRoutine<Progress> {
   const { oldImage } = settings.job;
   if (oldImage !== null && current !== oldImage && !approved.has(current))
     return { kind: "mismatch", current };
-  run.precededBy ??= base.ok ? newestTimestampOf(base.origin) : null;
+  run.precededBy ??= base.ok ? newestTimestampOf(base.provenance) : null;
   if (
     isLaterCommand(run, latestCancellationOf(servers), false) &&
     !isLive(build, base) &&
@@ -178,7 +178,7 @@ function* advance(run: Deployment): UpdateRoutine<Progress> {
       : { kind: "overtaken", current };
   }
   // The rollout's files are still being uploaded, or its canaries have passed and the other servers are switching.
-  const { hasCanaryPlan, arriving } = base.origin;
+  const { hasCanaryPlan, arriving } = base.provenance;
   if (hasCanaryPlan && !settings.isDerived && (arriving?.hasSource === true || isRollingOut(servers, image)))
     return { kind: "wait", servers: [] };
   if (cause === null && !approved.has(image)) {
@@ -224,7 +224,7 @@ function isOvertaken(
 ): boolean {
   const [{ index }, timestamp, role] = [
     base,
-    base.origin.timestamp ?? 0,
+    base.provenance.timestamp ?? 0,
     listedSignatureOf(base, servers)?.role,
   ];
   if (run.approved.has(index.image) && timestamp <= run.signedAt) return false;
@@ -257,11 +257,11 @@ function isBaseUndone(run: Deployment, servers: readonly SurveyedServer[]): bool
 }
 
 function listedSignatureOf(
-  { index, origin }: BaseVersion,
+  { index, provenance }: BaseVersion,
   servers: readonly SurveyedServer[],
 ): ClusterVersion | undefined {
   return mergeReleaseHistories(servers).versions.find(
-    ({ image, timestamp }) => image === index.image && timestamp === origin.timestamp,
+    ({ image, timestamp }) => image === index.image && timestamp === provenance.timestamp,
   );
 }
 
@@ -337,7 +337,7 @@ function* publishAssets(
 /** Decides about the servers that do not serve the build's assets yet. Returns null if the others may switch. */
 function* awaitLaggingServers(
   run: Deployment,
-  { index, origin }: BaseVersion,
+  { index, provenance }: BaseVersion,
   lagging: readonly SurveyedServer[],
 ): UpdateRoutine<Progress | null> {
   if (lagging.length === 0 || run.interim === null) return null;
@@ -353,7 +353,7 @@ function* awaitLaggingServers(
     return { kind: "uploaded", step: "interim", result };
   // With `--confirm majority`, the upload can end before a slow hook does.
   const rejecting = awaited.filter(
-    ({ refused }) => refused?.image === index.image && refused.timestamp === origin.timestamp,
+    ({ refused }) => refused?.image === index.image && refused.timestamp === provenance.timestamp,
   );
   if (rejecting.length > 0) return { kind: "rejected", servers: rejecting };
   const isSkipping = (yield* currentTime()) - endedAt >= laggingWaitMsOf(run);

@@ -11,9 +11,9 @@ export function authorisedKeysFor(
   keys: KeyRing,
   directory: DirectoryConfig,
   {
-    origin,
+    sender,
     version,
-  }: { readonly origin: Pick<Upload["origin"], "kind">; readonly version: Pick<Version, "timestamp"> },
+  }: { readonly sender: Pick<Upload["sender"], "kind">; readonly version: Pick<Version, "timestamp"> },
   now: Now,
 ): readonly PublicKey[] {
   const { uploadKeys } = directory;
@@ -21,7 +21,7 @@ export function authorisedKeysFor(
     if (version.timestamp > until || (name !== null && !uploadKeys.includes(name))) return false;
     // A client could backdate its signature, so an expired key is accepted only from a peer, which admitted the version
     // while the key was valid.
-    return origin.kind === "peer" || (uploads && now.wall <= until);
+    return sender.kind === "peer" || (uploads && now.wall <= until);
   });
   return [
     ...new Set([
@@ -40,7 +40,7 @@ export function everAcceptedKeysOf(
   return authorisedKeysFor(
     auth.keys,
     directory,
-    { origin: { kind: "peer" }, version: { timestamp: 0 } },
+    { sender: { kind: "peer" }, version: { timestamp: 0 } },
     now,
   );
 }

@@ -153,11 +153,11 @@ export function reportInvalidListing(
 /** Reports that a peer has a version that this server's policy forbids. `command` would give it a valid approval. */
 export function reportForbiddenOffer(
   node: NodeState,
-  { path, version, origin }: Upload,
+  { path, version, sender }: Upload,
   reason: string,
   command: string | null,
 ): void {
-  const server = origin.kind === "peer" ? (origin.address ?? "a canary rollout") : "a client";
+  const server = sender.kind === "peer" ? (sender.address ?? "a canary rollout") : "a client";
   const problem = problemOf("offer_forbidden", { server, image: version.image, reason, command });
   reportExpiringProblem(node, `download ${path}`, problem);
 }

@@ -131,6 +131,6 @@ function describeVoters(node: NodeState, key: string): VoterDiagnostics | null {
 export function keysAcceptedFromPeers(node: NodeState, path: VPath, signedAt: string): readonly PublicKey[] {
   const [directory, timestamp] = [directoryAt(node.config, path), parseRfc3339(signedAt)];
   if (directory === undefined || timestamp === null) return [];
-  const offer = { origin: { kind: "peer" }, version: { timestamp } } as const;
+  const offer = { sender: { kind: "peer" }, version: { timestamp } } as const;
   return authorisedKeysFor(node.auth.keys, directory, offer, node.now);
 }

@@ -104,8 +104,8 @@ function submitRollback(node: NodeState, canary: CanaryRelease): void {
   if (plan.retreat === null || (rollbackAt !== null && node.now.mono - rollbackAt < ROLLBACK_RETRY_MS))
     return;
   canary.rollbackAt = node.now.mono;
-  const origin = { kind: "peer", address: null, listing: FOLLOW_LISTING_KEY } as const;
-  receiveUpload(node, { origin, path, mode: "replace", version: plan.retreat });
+  const sender = { kind: "peer", address: null, listing: FOLLOW_LISTING_KEY } as const;
+  receiveUpload(node, { sender, path, mode: "replace", version: plan.retreat });
 }
 
 /** Aborts a failed release that has no previous version to roll back to. The path stays empty. */

@@ -55,12 +55,12 @@ export function decideAdmission(
   rules: AdmissionRules,
   nowWall: number,
 ): AdmissionVerdict {
-  const { origin, version, mode } = upload;
+  const { sender, version, mode } = upload;
   // A tree without a state file may be an image whose database was lost. A peer's image replaces it (the tree is moved
   // aside), except in an append-only directory.
-  if (origin.kind === "peer")
+  if (sender.kind === "peer")
     return verdictOf(entry, version, rules.appendOnly ? "append" : "replace", rules);
-  const { oldImage } = origin;
+  const { oldImage } = sender;
   if (mode === "replace" && rules.appendOnly) return reject("dir_is_append_only", "");
   const latest = nowWall + rules.futureSkewMs;
   if (version.timestamp > latest) return reject("timestamp_in_future", `${version.timestamp} > ${latest}`);

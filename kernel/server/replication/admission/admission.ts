@@ -167,11 +167,11 @@ export function resumeAfterReservation(
   result: ReservationResult,
 ): void {
   const upload = node.admission.uploads.get(ticket);
-  assert(upload?.origin.kind === "client", "a reservation belongs to a client's upload");
+  assert(upload?.sender.kind === "client", "a reservation belongs to a client's upload");
   upload.reservation = result;
   // Without its client, the version would have no source, and nobody would learn of it.
   const refusal =
-    refusalFor(upload, result) ?? (isConnOpen(node.connections, upload.origin.conn) ? null : "busy");
+    refusalFor(upload, result) ?? (isConnOpen(node.connections, upload.sender.conn) ? null : "busy");
   if (refusal === null) return enqueue(node, upload);
   node.admission.uploads.delete(ticket);
   const willBeSentAgain = reservationStatusOf(upload) !== undefined;
@@ -369,14 +369,14 @@ function storeState(
 /** Starts the download while the upload record is still being written, if the sender supports the `follow` feature. */
 function maybeStartEarly(
   node: NodeState,
-  { origin, path, directory, reservation }: IncomingUpload,
+  { sender, path, directory, reservation }: IncomingUpload,
   pending: PendingUpload,
 ): void {
-  if (origin.kind === "client" && connSupports(node.connections, origin.conn, "follow")) {
-    recordUploader(node.receipts, origin.conn, pending.image, node.config.limits);
-    startEarlyDownload(node, { path, directory, pending }, origin.conn, reservation?.kind === "reserved");
+  if (sender.kind === "client" && connSupports(node.connections, sender.conn, "follow")) {
+    recordUploader(node.receipts, sender.conn, pending.image, node.config.limits);
+    startEarlyDownload(node, { path, directory, pending }, sender.conn, reservation?.kind === "reserved");
   }
-  if (origin.kind === "peer" && origin.listing === FOLLOW_LISTING_KEY)
+  if (sender.kind === "peer" && sender.listing === FOLLOW_LISTING_KEY)
     startEarlyDownload(node, { path, directory, pending }, null);
 }
 

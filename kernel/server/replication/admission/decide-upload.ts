@@ -78,10 +78,10 @@ function decideAgainstOrphan(
  */
 function reconnectWaitMsOf(
   { config, votes }: NodeState,
-  { origin, path }: Upload,
+  { sender, path }: Upload,
   orphan: VersionRank,
 ): number {
-  const isGuarded = origin.kind === "client" && origin.change !== undefined && !origin.change.isUnguarded;
+  const isGuarded = sender.kind === "client" && sender.change !== undefined && !sender.change.isUnguarded;
   const grants = votes.directories.get(keyOf(path))?.records.get(path)?.grants ?? [];
   const isReserved = grants.some(
     ({ version, attempt }) => attempt !== null && compareVersions(version, orphan) === 0,

@@ -20,10 +20,10 @@ import { CONSULTATION_MS_MAX, consultVoters, openDirectoryVotes } from "../../st
  */
 export function reservationBaseOf(
   { config, catalog }: NodeState,
-  { origin, path, version, reservation }: Upload,
+  { sender, path, version, reservation }: Upload,
 ): Version | string | null {
-  if (origin.kind === "peer" || origin.oldImage === null || reservation !== undefined) return null;
-  const { oldImage, change } = origin;
+  if (sender.kind === "peer" || sender.oldImage === null || reservation !== undefined) return null;
+  const { oldImage, change } = sender;
   if (!config.features.includes("votes") || change?.isUnguarded === true) return null;
   const entry = getEntry(catalog, path);
   const head = headOf(entry);
@@ -43,24 +43,24 @@ export function reservationBaseOf(
 }
 
 export function requestReservation(node: NodeState, upload: IncomingUpload, base: Version): void {
-  const { origin, path, ticket, version, verified } = upload;
+  const { sender, path, ticket, version, verified } = upload;
   const [signature, key] = [verified[0]?.signature, verified[0]?.by[0]];
   assert(
-    origin.kind === "client" && signature !== undefined && key !== undefined,
+    sender.kind === "client" && signature !== undefined && key !== undefined,
     "a client's verified upload is reserved",
   );
-  const grant = { version: rankOf(version), base: rankOf(base), attempt: origin.change?.attempt ?? null };
+  const grant = { version: rankOf(version), base: rankOf(base), attempt: sender.change?.attempt ?? null };
   const purpose = { kind: "reserve", ticket, operation: { kind: "reserve", grant, key, signature } } as const;
   const directory = openDirectoryVotes(node.votes, keyOf(path));
-  consultVoters(directory, { path, purpose }, origin.change?.waitMs ?? CONSULTATION_MS_MAX, node.now.mono);
+  consultVoters(directory, { path, purpose }, sender.change?.waitMs ?? CONSULTATION_MS_MAX, node.now.mono);
 }
 
 /** Lets the client offer a reserved version to other servers while this one still writes its upload record. */
-export function announceReservation(node: NodeState, { origin, version, reservation }: Upload): void {
-  if (origin.kind === "peer" || origin.change === undefined || reservation?.kind !== "reserved") return;
-  if (!connSupports(node.connections, origin.conn, "early-offers")) return;
-  const { attempt } = origin.change;
-  sendNotification(node, origin.conn, { type: "Reserved", attempt, timestamp: version.timestamp });
+export function announceReservation(node: NodeState, { sender, version, reservation }: Upload): void {
+  if (sender.kind === "peer" || sender.change === undefined || reservation?.kind !== "reserved") return;
+  if (!connSupports(node.connections, sender.conn, "early-offers")) return;
+  const { attempt } = sender.change;
+  sendNotification(node, sender.conn, { type: "Reserved", attempt, timestamp: version.timestamp });
 }
 
 const REASON_BY_RESULT = {
@@ -73,18 +73,18 @@ const REASON_BY_RESULT = {
 } as const;
 
 /** Returns the reason code for rejecting the upload, or null if it proceeds. */
-export function refusalFor({ origin }: Upload, result: ReservationResult): string | null {
+export function refusalFor({ sender }: Upload, result: ReservationResult): string | null {
   if (result.kind === "disk_failed") return result.code;
   const { kind } = result;
   // A client with the feature warns its user first, and then sends the upload again.
-  return kind === "unguarded" && origin.kind === "client" && origin.change === undefined
+  return kind === "unguarded" && sender.kind === "client" && sender.change === undefined
     ? null
     : REASON_BY_RESULT[kind];
 }
 
 /** Returns the voters' answer for a client that understands it. */
-export function reservationStatusOf({ origin, reservation }: Upload): ReservationStatus | undefined {
-  if (origin.kind === "peer" || origin.change === undefined || reservation === undefined) return undefined;
+export function reservationStatusOf({ sender, reservation }: Upload): ReservationStatus | undefined {
+  if (sender.kind === "peer" || sender.change === undefined || reservation === undefined) return undefined;
   const isRejection =
     reservation.kind === "stale_base" ||
     reservation.kind === "stale_time" ||

@@ -74,7 +74,7 @@ export function acceptImage(
   assert(put.ok, "the catalog has capacity for an accepted upload");
   checkRemovalSoon(node.records, path);
   respondToUpload(node, upload, null);
-  if (upload.origin.kind === "peer") {
+  if (upload.sender.kind === "peer") {
     const { image, timestamp } = upload.version;
     logEvent(node, "upload_learnt", { path, image, timestamp, ...signerFieldsOf(node, upload) });
   }
@@ -102,7 +102,7 @@ export function acceptSignatures(
   }
   // If the image is damaged, check it again now, because this uploader may have the only intact copy.
   // A newer signature from a peer means that a client is waiting there for our receipt.
-  const isAwaited = upload.origin.kind === "client" || version.timestamp > (committed?.timestamp ?? 0);
+  const isAwaited = upload.sender.kind === "client" || version.timestamp > (committed?.timestamp ?? 0);
   if (at === "committed" && isAwaited) recheckUploaded(node, path, version.image);
   respondToUpload(node, upload, null);
 }
@@ -112,15 +112,15 @@ export function rejectUpload(
   upload: Upload,
   { code, detail, isTemporary }: UploadRejection,
 ): void {
-  const { origin, path, version } = upload;
+  const { sender, path, version } = upload;
   const { image } = version;
   cancelEarlyDownload(node, path, version);
   logEvent(node, "upload_refused", { path, image, reason: code, detail, ...signerFieldsOf(node, upload) });
-  if (origin.kind === "peer" && code === "signature_mismatch") {
+  if (sender.kind === "peer" && code === "signature_mismatch") {
     reportUnsignedOffer(node, upload);
     recordUnsignedVersion(node.antiEntropy.catchUp, { path, version });
   }
-  if (origin.kind === "peer" && isPolicyReason(code)) {
+  if (sender.kind === "peer" && isPolicyReason(code)) {
     recordRejection(node, path, version.timestamp);
     reportForbiddenOffer(
       node,
@@ -131,11 +131,11 @@ export function rejectUpload(
   }
   // Retry a peer's offer and report a problem only if the rejection is temporary. A permanently rejected offer may be
   // forged, since its signatures may be unverified.
-  if (origin.kind === "peer" && isTemporary) {
-    markListingIncomplete(node.antiEntropy, origin.listing);
+  if (sender.kind === "peer" && isTemporary) {
+    markListingIncomplete(node.antiEntropy, sender.listing);
     reportUnstorableOffer(node, upload, code);
   }
-  if (origin.kind === "peer") noteFailedVersion(node, path, version);
+  if (sender.kind === "peer") noteFailedVersion(node, path, version);
   respondToUpload(node, upload, code);
 }
 
@@ -143,19 +143,19 @@ export function rejectUpload(
  * Sends the decision to the upload's client, or passes it to anti-entropy. `reason` is null if the upload was accepted.
  */
 export function respondToUpload(node: NodeState, upload: Upload, reason: string | null): void {
-  const { origin } = upload;
-  if (origin.kind === "peer") {
+  const { sender } = upload;
+  if (sender.kind === "peer") {
     return recordOfferDecided(
       node.antiEntropy,
-      origin.listing,
+      sender.listing,
       node.now.mono,
       node.config.limits.containedMs,
     );
   }
   const type = upload.mode === "append" ? "AppendDir" : "ReplaceDir";
-  const hosts = hostListFor(node, origin.conn, upload.path, { withAddresses: true });
+  const hosts = hostListFor(node, sender.conn, upload.path, { withAddresses: true });
   const accepted = reason === null;
-  const requester = { conn: origin.conn, request: origin.request, credit: 0 };
+  const requester = { conn: sender.conn, request: sender.request, credit: 0 };
   const vote = reservationStatusOf(upload);
   // A client would otherwise not count this server. One that gets no details may be 0.6.12, which knows no further fields.
   const isScanning =
@@ -169,7 +169,7 @@ export function respondToUpload(node: NodeState, upload: Upload, reason: string 
   );
   const isFirstInPlace =
     accepted &&
-    origin.isCode === true &&
+    sender.isCode === true &&
     getEntry(node.catalog, upload.path).committed === null &&
     directoryAt(node.config, upload.path)?.versions === undefined;
   sendResponse(node, requester, {
@@ -182,16 +182,16 @@ export function respondToUpload(node: NodeState, upload: Upload, reason: string 
     ...(unseenPeers > 0 && { unseenPeers }),
     ...(isFirstInPlace && { isFirstInPlace }),
   });
-  discardPushedIndex(node.downloads, origin.conn);
+  discardPushedIndex(node.downloads, sender.conn);
   if (!accepted) return;
   const { image, timestamp } = upload.version;
-  recordUploader(node.receipts, origin.conn, image, node.config.limits);
+  recordUploader(node.receipts, sender.conn, image, node.config.limits);
   // A peer may have announced the version first, so add this client as a source of the running download.
   if (node.downloads.running.get(upload.path)?.pending.image === image)
     notifySourcesChanged(node, [upload.path]);
   // The final signature of a rollout bypasses the voters too, but it changes no files.
-  const isUnguarded = origin.change?.isUnguarded === true || upload.reservation?.kind === "unguarded";
-  if (isUnguarded && origin.oldImage !== image)
+  const isUnguarded = sender.change?.isUnguarded === true || upload.reservation?.kind === "unguarded";
+  if (isUnguarded && sender.oldImage !== image)
     logEvent(node, "change_unguarded", { path: upload.path, image, timestamp });
   logEvent(node, "upload_accepted", { path: upload.path, image, timestamp, ...signerFieldsOf(node, upload) });
 }
@@ -203,12 +203,12 @@ function signerFieldsOf(
   { auth: { keys }, connections }: NodeState,
   upload: Upload | IncomingUpload,
 ): SignerLogFields {
-  const { origin } = upload;
+  const { sender } = upload;
   const key = "verified" in upload ? upload.verified[0]?.by[0] : undefined;
   const comment = key === undefined ? undefined : keys.comments?.get(key);
-  const client = origin.kind === "client" ? connections.conns.get(origin.conn)?.address : undefined;
+  const client = sender.kind === "client" ? connections.conns.get(sender.conn)?.address : undefined;
   return {
-    ...(origin.kind === "peer" && origin.address !== null ? { peer: origin.address } : {}),
+    ...(sender.kind === "peer" && sender.address !== null ? { peer: sender.address } : {}),
     ...(client === undefined ? {} : { client }),
     ...(key === undefined ? {} : { key }),
     ...(comment === undefined ? {} : { key_comment: comment }),

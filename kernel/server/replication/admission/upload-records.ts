@@ -55,8 +55,8 @@ export function judgeUpload(
   version: Version,
   directory: DirectoryConfig,
 ): RecordReason | null {
-  const { path, origin, attached } = upload;
-  const scope = { directory, path, from: origin.kind };
+  const { path, sender, attached } = upload;
+  const scope = { directory, path, from: sender.kind };
   const reason =
     removalCauseOf(node, path, version) ??
     (hasHadPolicy(node, directory.key)

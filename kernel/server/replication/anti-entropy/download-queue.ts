@@ -253,7 +253,7 @@ export function admitOffers(node: NodeState): void {
     increment(activeByBase, parentOf(path));
   };
   for (const each of node.downloads.running.values()) if (!idle.has(each)) count(each.path);
-  for (const { origin, path } of node.admission.uploads.values()) if (origin.kind === "peer") count(path);
+  for (const { sender, path } of node.admission.uploads.values()) if (sender.kind === "peer") count(path);
   const waveBase = running <= WAVE_DOWNLOADS / 4 ? waveBaseOf(node) : null;
   const hasSlot = (path: VPath): boolean => {
     const key = keyOf(path);
@@ -308,8 +308,8 @@ export function admitOffers(node: NodeState): void {
 
 function uploadOf(node: NodeState, { path, version, address, key }: PeerOffer): Upload {
   const canary = offeredPlan(node, path, version);
-  const origin = { kind: "peer", address, listing: key } as const;
-  return { origin, path, mode: "replace", version, ...(canary === undefined ? {} : { canary }) };
+  const sender = { kind: "peer", address, listing: key } as const;
+  return { sender, path, mode: "replace", version, ...(canary === undefined ? {} : { canary }) };
 }
 
 function increment<Key>(counts: Map<Key, number>, key: Key): void {

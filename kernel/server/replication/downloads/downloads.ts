@@ -202,8 +202,8 @@ export function handlePushedIndex(node: NodeState, conn: ConnId, pushed: PushedI
   for (const download of node.downloads.early.values())
     if (download.pending.image === image && isUploader(node.receipts, conn, image))
       return deliverIndex(node, download, conn, pushed);
-  for (const { origin, version } of node.admission.uploads.values())
-    if (origin.kind === "client" && origin.conn === conn && version.image === image)
+  for (const { sender, version } of node.admission.uploads.values())
+    if (sender.kind === "client" && sender.conn === conn && version.image === image)
       node.downloads.pushedIndexes.set(conn, pushed);
 }
 

@@ -82,7 +82,7 @@ function assertRequestsAreServed(node: NodeState, work: OutstandingWork): void {
     );
     const uploads = sum(
       node.admission.uploads.values(),
-      ({ origin }) => origin.kind === "client" && origin.conn === conn,
+      ({ sender }) => sender.kind === "client" && sender.conn === conn,
     );
     const known =
       own.length + parked.length + uploads + Number(typeof watchers.sessions.get(conn)?.held === "number");

@@ -59,7 +59,7 @@ function verifyCommand(
 ): void {
   const { path } = inquiry.request;
   const configured = directoryAt(node.config, path);
-  const upload = { origin: { kind: "client" }, version: { timestamp: node.now.wall } } as const;
+  const upload = { sender: { kind: "client" }, version: { timestamp: node.now.wall } } as const;
   const masterKeys =
     configured === undefined
       ? []

@@ -116,7 +116,7 @@ function verifyReservation(
   const keys: readonly string[] = authorisedKeysFor(
     node.auth.keys,
     configured,
-    { origin: { kind: "client" }, version },
+    { sender: { kind: "client" }, version },
     node.now,
   );
   if (!keys.includes(key)) return refuse("signature_mismatch");

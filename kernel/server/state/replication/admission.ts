@@ -10,8 +10,8 @@ import type { PublicKey } from "../../../signatures/public-key.ts";
 import type { ImageLocation } from "../../../storage/disk-requests.ts";
 import type { DiskResult } from "../../../storage/disk-results.ts";
 
-/** The origin of an upload: a client's request, which needs a response, or an entry in a peer's listing. */
-export type UploadOrigin =
+/** The sender of an upload: a client's request, which needs a response, or an entry in a peer's listing. */
+export type UploadSender =
   | {
       readonly kind: "client";
       readonly conn: ConnId;
@@ -30,7 +30,7 @@ export type UploadOrigin =
   | { readonly kind: "peer"; readonly address: Address | null; readonly listing: string };
 
 export type Upload = {
-  readonly origin: UploadOrigin;
+  readonly sender: UploadSender;
   readonly path: VPath;
   readonly mode: UploadMode;
   readonly version: Version;

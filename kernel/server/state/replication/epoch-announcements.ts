@@ -21,16 +21,16 @@ export function announceEpoch(node: NodeState, conn: ConnId, path: VPath): void 
  * Makes the planner adopt the epoch that came with a validly signed version, if we have none. Returns true if the upload
  * must wait until it is durable. A disk error ends the wait, because replication must not depend on the votes.
  */
-export function waitForEpoch({ votes }: NodeState, { origin, path }: Upload): boolean {
+export function waitForEpoch({ votes }: NodeState, { sender, path }: Upload): boolean {
   const directory = votes.directories.get(keyOf(path));
   if (
     directory === undefined ||
     directory.hasDurableEpoch ||
-    origin.kind !== "peer" ||
-    origin.address === null
+    sender.kind !== "peer" ||
+    sender.address === null
   )
     return false;
-  const announcement = directory.announcements.get(hostOf(origin.address));
+  const announcement = directory.announcements.get(hostOf(sender.address));
   if (announcement !== undefined) {
     announcement.hasVersion = true;
     votes.isDirty = true;

@@ -112,7 +112,7 @@ type FakeMount = {
 async function mount(): Promise<FakeMount> {
   const reading = await readImage(PATH, { kind: "index" }, firstServer(), NO_TRUST);
   if (!reading.ok) throw new Error(reading.code);
-  const { index, origin } = reading;
+  const { index, provenance } = reading;
   const name = rig.path(`mount${commits++}`);
   const [pinned, expectedTree, changes] = ["pinned", "seen", "changes"].map((each) => `${name}/${each}`) as [
     string,
@@ -127,7 +127,7 @@ async function mount(): Promise<FakeMount> {
     index,
     text: new Uint8Array(),
     times: null,
-    origin,
+    provenance,
     async read(first, count) {
       return Array.from({ length: count }, (_, at) => {
         blocks.push(first + at);

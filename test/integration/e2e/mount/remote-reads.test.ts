@@ -145,7 +145,7 @@ test("openVersion uses a saved index while all servers are down, and reads files
   const later = await open(30_000, 0, known);
   expect(later).toMatchObject({
     times: null,
-    origin: { address: null },
+    provenance: { address: null },
     index: { image: known.index.image },
   });
   const reading = read(later, "text");

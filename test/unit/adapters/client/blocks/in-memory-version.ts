@@ -30,7 +30,7 @@ const BLOCK_BYTES = 32_768;
 
 /** Gives every entry of the version the signature's timestamp as its mtime. */
 export function withSignatureTimes(version: VersionReader): DatedVersion {
-  return { version, times: timesOfSignature(version.index, version.origin.timestamp) };
+  return { version, times: timesOfSignature(version.index, version.provenance.timestamp) };
 }
 
 function digest(_name: string, bytes: Uint8Array): Uint8Array {
@@ -75,7 +75,7 @@ export function createInMemoryVersion(
     index: { ...body, image, textBytes: text.length },
     text,
     times: null,
-    origin: { address: "127.0.0.1:1", timestamp, signers: [], hosts: [], arriving: null } as never,
+    provenance: { address: "127.0.0.1:1", timestamp, signers: [], hosts: [], arriving: null } as never,
     blocksRead,
     get isClosed() {
       return state.isClosed;

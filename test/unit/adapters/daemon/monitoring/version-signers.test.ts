@@ -4,7 +4,7 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { formatSignerNames } from "../../../../../adapters/client/report/notices/version-origin.ts";
+import { formatSignerNames } from "../../../../../adapters/client/report/notices/version-provenance.ts";
 import { identifySigner } from "../../../../../adapters/client/trust/identify-signer.ts";
 import { openKnownKeys } from "../../../../../adapters/daemon/monitoring/known-keys.ts";
 import { withVersionSigners } from "../../../../../adapters/daemon/monitoring/version-signers.ts";

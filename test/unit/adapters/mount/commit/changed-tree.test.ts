@@ -118,7 +118,7 @@ function versionOf(index: IndexBody): VersionReader {
     index: { ...index, image: "" as never, textBytes: 0 },
     text: new Uint8Array(),
     times: null,
-    origin: {} as never,
+    provenance: {} as never,
     read: async (first, count) =>
       Array.from({ length: count }, (_, at) => {
         const { entry, offset, length } = locateBlock(index, first + at);

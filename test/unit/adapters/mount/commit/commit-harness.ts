@@ -144,7 +144,7 @@ export class InMemoryCluster {
   }
 
   #versionOf(index: VersionReader["index"], text: Uint8Array): VersionReader {
-    const origin = {
+    const provenance = {
       address: "127.0.0.1:1",
       timestamp: SIGNED_MS,
       signers: [],
@@ -155,7 +155,7 @@ export class InMemoryCluster {
       index,
       text,
       times: null,
-      origin: origin as never,
+      provenance: provenance as never,
       read: (first, count) =>
         Array.from({ length: count }, (_, at) => {
           const bytes = this.#texts.get(hashOfBlock(index, first + at));
@@ -454,8 +454,8 @@ export class TestMount {
       newest: (entryPoints) =>
         locally(async () => {
           this.#faultPoint();
-          const { index, text, origin } = cluster.stored(cluster.image).version;
-          return { ok: true, index, text, file: null, origin: origin as never, entryPoints } as const;
+          const { index, text, provenance } = cluster.stored(cluster.image).version;
+          return { ok: true, index, text, file: null, provenance: provenance as never, entryPoints } as const;
         }),
       standingOf: () => locally(async () => "committed" as const),
       // `replace` detects a newer version instead.

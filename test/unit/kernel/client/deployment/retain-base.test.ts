@@ -10,7 +10,7 @@ import { readManifest } from "../../../../../kernel/core/index/retain-manifest.t
 import { indexOf, serverOf, versionOf } from "../update/scripted-routine.ts";
 
 const SETTINGS = { policy: { patterns: ["*.js"], periodMs: 1e6 }, isDerived: false };
-const baseOf = (tree) => ({ index: { ...tree, image: "b" }, origin: { timestamp: 100_000 } });
+const baseOf = (tree) => ({ index: { ...tree, image: "b" }, provenance: { timestamp: 100_000 } });
 const deploy = (tree, file, servers = [], now = 500_000) =>
   planRetainedImages(SETTINGS, indexOf("", file), tree && baseOf(tree), servers, now);
 const FIRST = deploy(null, "a.js").plan.next;
@@ -38,7 +38,7 @@ test.each([
 });
 
 test("with approvals, files expire by the base's timestamp, and never on top of an interim image", () => {
-  const base = { ...baseOf(deploy(SECOND, "c.js").plan.next), origin: { timestamp: 1.5e6 } };
+  const base = { ...baseOf(deploy(SECOND, "c.js").plan.next), provenance: { timestamp: 1.5e6 } };
   const oldest = (facts) =>
     filesOf(planRetainedImages(SETTINGS, indexOf(""), base, [live(facts, APPROVAL)], 9e6).plan.next)[0];
   expect([oldest(), oldest(RELEASE)]).toEqual(["/b.js", "/a.js"]);

@@ -247,7 +247,7 @@ describe("a reader with a cached index", () => {
     for (const resolvesFrom of [1, 4]) {
       const outcome = openVersion(honestServer, { cachedImage: IMAGE, times: true, resolvesFrom });
       expect(outcome.effectsBeforeReady).toEqual(["disk"]);
-      expect(outcome.opened).toMatchObject({ times: null, text: INDEX_TEXT, origin: { address: null } });
+      expect(outcome.opened).toMatchObject({ times: null, text: INDEX_TEXT, provenance: { address: null } });
       expect(hasAllBlocks(outcome)).toBe(true);
     }
   });

@@ -283,7 +283,7 @@ test("reads the whole file from the one honest server, however the others misbeh
       expect(reading.index).toBe(INDEX);
       expect(Buffer.compare(reading.file?.bytes ?? new Uint8Array(), CONTENT)).toBe(0);
       expect(reading.file?.executable).toBe(true);
-      expect(reading.origin).toMatchObject({ timestamp: SIGNED_AT, signers: [KEY] });
+      expect(reading.provenance).toMatchObject({ timestamp: SIGNED_AT, signers: [KEY] });
     }
   }
 });
@@ -301,7 +301,7 @@ test("the reader tries the servers that a server refers it to when that server d
   const names = [referralHost(0), referralHost(1), referralHost(2)];
   const others = new Map([empty, honest, failing].map((server, at) => [referralHost(at), server]));
   const { reading, seconds } = read([referringTo(names)], true, true, null, others);
-  expect(reading).toMatchObject({ ok: true, origin: { signers: [KEY] } });
+  expect(reading).toMatchObject({ ok: true, provenance: { signers: [KEY] } });
   expect(seconds).toBe(0);
   // A client that queries one specific server does not follow referrals.
   const alone = read([referringTo(names)], true, true, null, others, false);
@@ -385,7 +385,7 @@ test("the reader rejects an image that has no trusted signature only when a sign
   for (const server of [untrustedSigner, noListing]) {
     expect(read([server]).reading).toMatchObject({ ok: false, code: "not_signed" });
     const { reading } = read([server], true, false);
-    expect(reading?.ok && reading.origin.signers).toEqual([]);
+    expect(reading?.ok && reading.provenance.signers).toEqual([]);
   }
 });
 
@@ -420,14 +420,14 @@ test("reads the committed version and its signatures while a newer version is do
   expect(reading).toMatchObject({
     ok: true,
     index: INDEX,
-    origin: { timestamp: SIGNED_AT, signers: [KEY], arriving: { image: OTHER, timestamp: SIGNED_AT } },
+    provenance: { timestamp: SIGNED_AT, signers: [KEY], arriving: { image: OTHER, timestamp: SIGNED_AT } },
   });
   expect(seconds).toBe(0);
 });
 
 test("the reader uses a downloading server that does not report its committed version only when no signature is required", () => {
   const { reading, seconds } = read([downloadingServer(undefined)], true, false);
-  expect([reading, seconds]).toMatchObject([{ ok: true, origin: { timestamp: null, signers: [] } }, 0]);
+  expect([reading, seconds]).toMatchObject([{ ok: true, provenance: { timestamp: null, signers: [] } }, 0]);
   expect(read([downloadingServer(undefined)]).reading).toMatchObject({ code: "not_as_listed" });
   // The server reports a committed version that differs from the image it sends.
   for (const other of [OTHER, null])

@@ -453,8 +453,8 @@ test.each([
   [{ image: OTHER, timestamp: 4 }, null],
   [{ timestamp: 6 }, null],
 ])("a quorum read names a server only if it has another, later image (%#)", (newest, address) => {
-  const { origin } = read(QUORUM, { Outcome1: [outcome(newest)] }).result;
-  expect([origin.newest, origin.verdict]).toEqual([{ address }, undefined]);
+  const { provenance } = read(QUORUM, { Outcome1: [outcome(newest)] }).result;
+  expect([provenance.newest, provenance.verdict]).toEqual([{ address }, undefined]);
 });
 
 const [SAME, REPLACED] = [{}, { value: { kind: "index", index: { ...indexOf(1), image: OTHER } } }];

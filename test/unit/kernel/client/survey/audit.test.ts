@@ -177,7 +177,7 @@ function readOf(image: ImageId, timestamp = 0, signers: readonly string[] = [], 
   const builder = createBuilder("blake2b/256", 32_768);
   addDirectory(builder, "/");
   addFile(builder, file, false, 0);
-  return { ok: true, index: { ...build(builder), image }, origin: { timestamp, signers } };
+  return { ok: true, index: { ...build(builder), image }, provenance: { timestamp, signers } };
 }
 
 test.each([

@@ -37,7 +37,7 @@ function run(
   let now = 0;
   const resultOf = (kind: TaskKind): unknown => {
     if (kind === "page") return entryHistory ?? history;
-    const origin = {
+    const provenance = {
       hosts: new Map(),
       address: "n1",
       timestamp: 1,
@@ -45,7 +45,7 @@ function run(
       newest: { address: null },
       hasCanaryPlan: true,
     };
-    if (kind === "read") return { ok: true, index: INDEX, origin };
+    if (kind === "read") return { ok: true, index: INDEX, provenance };
     const complete = { image: IMAGE, state: "complete" };
     const held = { image: IMAGE, state: "downloading", since: "", hold: { waitsFor: ["n1"] } };
     const versions = history === null ? null : parseListedVersions(history, PATH);

@@ -10,7 +10,7 @@ test("a change keeps the named hosts after the voters have redirected its read",
     if (step.value.kind !== "start") continue;
     const task = step.value.task as TaskOf<"read">;
     const newest = { address: task.request.entryPoints[0] === "web1" ? "10.0.0.2:1" : null };
-    task.result = { ok: true, index: { image: "a" }, origin: { newest, arriving: null } } as never;
+    task.result = { ok: true, index: { image: "a" }, provenance: { newest, arriving: null } } as never;
   }
   expect(step.value).toMatchObject({ entryPoints: ["10.0.0.2:1", "web1"] });
 });

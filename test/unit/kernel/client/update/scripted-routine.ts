@@ -44,7 +44,7 @@ export function indexOf(image: string, ...files: string[]) {
 
 export const EARLIER = WALL - 10_000;
 
-export function readOf(index = indexOf(BASE), origin = {}) {
+export function readOf(index = indexOf(BASE), provenance = {}) {
   const defaults = {
     hosts: new Map(),
     address: "n1:1",
@@ -52,7 +52,7 @@ export function readOf(index = indexOf(BASE), origin = {}) {
     arriving: null,
     newest: { address: null },
   };
-  return { ok: true, index, origin: { ...defaults, ...origin } };
+  return { ok: true, index, provenance: { ...defaults, ...provenance } };
 }
 
 export const failedRead = (code: string) => ({ ok: false, code });

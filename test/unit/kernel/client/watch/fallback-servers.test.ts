@@ -1,14 +1,14 @@
 /** Tests the selection of a mount's fallback servers. */
 import { expect, test } from "vitest";
 import type { JsonPage } from "../../../../../kernel/boundary/status/json-values.ts";
-import type { IndexOrigin } from "../../../../../kernel/client/read/reader.ts";
+import type { IndexProvenance } from "../../../../../kernel/client/read/reader.ts";
 import { findFallbackServers } from "../../../../../kernel/client/watch/fallback-servers.ts";
 import type { MonoMs } from "../../../../../kernel/core/model/ids.ts";
 
 /** Without `peers`, the server never responds. */
 function find(peers?: JsonPage) {
-  const origin = { address: "10.0.0.9:24783", hosts: new Set("abcdefg") } as unknown as IndexOrigin;
-  const routine = findFallbackServers(origin);
+  const provenance = { address: "10.0.0.9:24783", hosts: new Set("abcdefg") } as unknown as IndexProvenance;
+  const routine = findFallbackServers(provenance);
   for (let now = 0; ; ) {
     const next = routine.next(now as MonoMs);
     if (next.done === true) return { now, found: next.value };

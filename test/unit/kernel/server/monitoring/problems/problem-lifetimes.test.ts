@@ -26,7 +26,7 @@ const LIFETIME_MS = DEFAULT_LIMITS.containedMs + 2 * DEFAULT_LIMITS.listingInter
 const OFFER = {
   path: PATH,
   version: versionOf(B, 20),
-  origin: { kind: "peer", address: addressOf(1) },
+  sender: { kind: "peer", address: addressOf(1) },
 } as Upload;
 
 test("keeps the first message of an expiring problem for one lifetime, and the problem while it is observed", () => {

@@ -37,7 +37,7 @@ const rules = (appendOnly: boolean): AdmissionRules => ({
 
 type UploadParameters = { version: Version; mode: Upload["mode"]; oldImage: ImageId | null };
 const uploadOf = ({ oldImage, ...rest }: UploadParameters): Upload => ({
-  origin: { kind: "client", conn: 1 as ConnId, request: 1, oldImage },
+  sender: { kind: "client", conn: 1 as ConnId, request: 1, oldImage },
   path: "/k/a" as VPath,
   ...rest,
 });

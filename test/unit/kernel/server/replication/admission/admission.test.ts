@@ -24,7 +24,7 @@ test("tries keys in growing batches, and the most recent signer first", () => {
   const { node, take } = serverAfter("start; keys 1 2 3 4 5 6 7");
   const batchesUntil = (signer, at) => {
     receiveUpload(node, {
-      origin: { kind: "peer", address: null, listing: "k" },
+      sender: { kind: "peer", address: null, listing: "k" },
       path: PATH + at,
       mode: "replace",
       version: versionOf(A, 0),

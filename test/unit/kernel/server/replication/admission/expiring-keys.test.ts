@@ -6,19 +6,19 @@ import { expect, test } from "vitest";
 import { directoryConfig, type ExpiringKey } from "../../../../../../kernel/boundary/config.ts";
 import type { Address, ConnId, MonoMs, UnixMs } from "../../../../../../kernel/core/model/ids.ts";
 import { authorisedKeysFor } from "../../../../../../kernel/server/cluster/auth/authorised-keys.ts";
-import type { UploadOrigin } from "../../../../../../kernel/server/state/replication/admission.ts";
+import type { UploadSender } from "../../../../../../kernel/server/state/replication/admission.ts";
 import type { PublicKey } from "../../../../../../kernel/signatures/public-key.ts";
 import type { RootName } from "../../../../../../kernel/storage/io/syscall-types.ts";
 import { imageOf } from "../../../node-rig.ts";
 
 const KEY = "22".repeat(32) as PublicKey;
 const EXPIRY_MS = 1_000_000;
-const CLIENT: UploadOrigin = { kind: "client", conn: 2 as ConnId, request: 1, oldImage: null };
-const PEER: UploadOrigin = { kind: "peer", address: "10.0.0.1:1" as Address, listing: "" };
+const CLIENT: UploadSender = { kind: "client", conn: 2 as ConnId, request: 1, oldImage: null };
+const PEER: UploadSender = { kind: "peer", address: "10.0.0.1:1" as Address, listing: "" };
 
 function isKeyTrusted(
   overrides: Partial<ExpiringKey>,
-  origin: UploadOrigin,
+  sender: UploadSender,
   timestamp: number,
   wall: number,
 ): boolean {
@@ -40,12 +40,12 @@ function isKeyTrusted(
   return authorisedKeysFor(
     { master: [], named: new Map(), ending },
     directory,
-    { origin, version },
+    { sender, version },
     now,
   ).includes(KEY);
 }
 
-test.each<readonly [string, boolean, Partial<ExpiringKey>, UploadOrigin, number, number]>([
+test.each<readonly [string, boolean, Partial<ExpiringKey>, UploadSender, number, number]>([
   ["a client before the expiry", true, {}, CLIENT, EXPIRY_MS, EXPIRY_MS],
   ["a client after the expiry with a backdated signature", false, {}, CLIENT, EXPIRY_MS, EXPIRY_MS + 1],
   ["a client whose signature is dated after the expiry", false, {}, CLIENT, EXPIRY_MS + 1, EXPIRY_MS],
@@ -64,7 +64,7 @@ test.each<readonly [string, boolean, Partial<ExpiringKey>, UploadOrigin, number,
   ],
 ])(
   "whether a server trusts a signature from an expiring upload key for %s: %s",
-  (_, expected, overrides, origin, timestamp, wall) => {
-    expect(isKeyTrusted(overrides, origin, timestamp, wall)).toBe(expected);
+  (_, expected, overrides, sender, timestamp, wall) => {
+    expect(isKeyTrusted(overrides, sender, timestamp, wall)).toBe(expected);
   },
 );

@@ -11,8 +11,8 @@ import { describesUpload } from "../../../../../../kernel/server/replication/adm
 import { START_WALL_MS as T } from "../../../node-rig.ts";
 import { A, B, C, PATH, serverAfter, versionOf } from "../replication-rig.ts";
 
-const uploadOf = (origin, fields = {}) => ({
-  origin: { kind: "client", oldImage: A, change: {}, ...origin },
+const uploadOf = (sender, fields = {}) => ({
+  sender: { kind: "client", oldImage: A, change: {}, ...sender },
   path: PATH,
   mode: "replace",
   version: versionOf(C, 30),
@@ -41,8 +41,8 @@ test.each([
   [{ change: undefined }, {}, A],
   [{ change: undefined, oldImage: C }, {}, B],
   [{ change: undefined }, { version: versionOf(C, 19) }, null],
-])("reserves a conditional upload on the version that it expects (%#)", (origin, fields, expected) => {
-  const base = reservationBaseOf(serverAfter(PENDING).node, uploadOf(origin, fields));
+])("reserves a conditional upload on the version that it expects (%#)", (sender, fields, expected) => {
+  const base = reservationBaseOf(serverAfter(PENDING).node, uploadOf(sender, fields));
   expect(base?.image ?? base).toBe(expected);
 });
 
@@ -64,20 +64,20 @@ test.each([
 test.each([
   [{}, "start"],
   [{ lostMs: 1_999 }, "later"],
-  [{ origin: { change: undefined } }, "later"],
-  [{ origin: { change: { isUnguarded: true } } }, "later"],
+  [{ sender: { change: undefined } }, "later"],
+  [{ sender: { change: { isUnguarded: true } } }, "later"],
   [{ grant: { attempt: null } }, "later"],
   [{ grant: { version: versionOf(B, 18) } }, "later"],
-  [{ origin: { oldImage: "f".repeat(64) }, lostMs: 0 }, "refuse"],
+  [{ sender: { oldImage: "f".repeat(64) }, lostMs: 0 }, "refuse"],
   [{ fields: { version: versionOf(C, 19) } }, "refuse"],
 ])(
   "a newer guarded change replaces a reserved orphan after two seconds (%#)",
-  ({ lostMs = 2_000, origin, grant, fields }, kind) => {
+  ({ lostMs = 2_000, sender, grant, fields }, kind) => {
     const { node, download, at } = serverAfter(PENDING);
     const grants = [{ version: versionOf(B, 20), attempt: "1", ...grant }];
     node.votes.directories.set("site", { records: new Map([[PATH, { grants }]]) });
     download.sourceLostSince = 500;
-    const verdict = decideUpload(at(500 + lostMs), uploadOf(origin, fields), node.config.directories[0]);
+    const verdict = decideUpload(at(500 + lostMs), uploadOf(sender, fields), node.config.directories[0]);
     expect(verdict.kind ?? verdict).toBe(kind);
   },
 );

@@ -15,8 +15,8 @@ import { A, B, CLIENT, PATH, serverAfter, versionOf } from "../replication-rig.t
 
 const PEER = { kind: "peer", address: addressOf(1), listing: "key" };
 const USER = { kind: "client", conn: CLIENT, request: 1 };
-const uploadOf = (origin, image = B) => ({
-  origin,
+const uploadOf = (sender, image = B) => ({
+  sender,
   path: PATH,
   mode: "replace",
   version: versionOf(image, 2),
@@ -89,8 +89,8 @@ test.each([
   [{}, null, ["upload_accepted"]],
   [{}, "busy", []],
   [{ reservation: { kind: "unguarded" } }, null, ["change_unguarded", "upload_accepted"]],
-  [{ origin: { ...USER, change: { isUnguarded: true } } }, null, ["change_unguarded", "upload_accepted"]],
-  [{ origin: { ...USER, oldImage: B, change: { isUnguarded: true } } }, null, ["upload_accepted"]],
+  [{ sender: { ...USER, change: { isUnguarded: true } } }, null, ["change_unguarded", "upload_accepted"]],
+  [{ sender: { ...USER, oldImage: B, change: { isUnguarded: true } } }, null, ["upload_accepted"]],
 ])("logs an accepted upload, and whether it bypassed the voters (%#)", (fields, reason, events) => {
   const { node, take } = serverAfter(START);
   respondToUpload(node, { ...uploadOf(USER), ...fields }, reason);

@@ -14,10 +14,10 @@ test.each([
   [STORED, { kind: "client" }, false, false],
   [{ hasDurableEpoch: true }, peer(1), false, false],
   [{ diskError: "io" }, peer(1), false, true],
-])("a peer's version waits until the first epoch is durable (%#)", (fields, origin, waits, isAdopted) => {
+])("a peer's version waits until the first epoch is durable (%#)", (fields, sender, waits, isAdopted) => {
   const announcement = { hasVersion: false };
   const directory = { diskError: null, announcements: new Map([["10.0.0.1", announcement]]), ...fields };
   const votes = { isDirty: false, directories: new Map([["site", directory]]) };
-  expect(waitForEpoch({ votes }, { origin, path: PATH })).toBe(waits);
+  expect(waitForEpoch({ votes }, { sender, path: PATH })).toBe(waits);
   expect([announcement.hasVersion, votes.isDirty]).toEqual([isAdopted, isAdopted]);
 });

@@ -1,7 +1,7 @@
-/** Formats the origin of a version, as text and as JSON: which server sent its index, and which key signed it. */
+/** Formats the provenance of a version, as text and as JSON: which server sent its index, and which key signed it. */
 import type { NamedKey } from "../../../../kernel/client/deployment/history.ts";
 import { quoteShellArgument } from "../../../../kernel/core/base/shell-quote.ts";
-import type { IndexOrigin, ReadResult } from "../../../../kernel/client/read/reader.ts";
+import type { IndexProvenance, ReadResult } from "../../../../kernel/client/read/reader.ts";
 import { printFingerprint, printPublicKey } from "../../../crypto/ssh-keys/public-keys.ts";
 import { joinNames, keyName } from "../format.ts";
 import { printable } from "../text-formatting.ts";
@@ -32,13 +32,13 @@ export function formatUntrustedSigner(version: VersionSigners): string {
 }
 
 /** @param untrusted the signers according to the server, which are shown if no trusted key signed the version */
-export function formatOrigin(
+export function formatProvenance(
   path: string,
   image: string,
-  origin: IndexOrigin,
+  provenance: IndexProvenance,
   untrusted: VersionSigners = { signers: [], isRevoked: false },
 ): string {
-  const { address, timestamp, signers, arriving } = origin;
+  const { address, timestamp, signers, arriving } = provenance;
   const [signer] = signers;
   const by = `by ${signer === undefined ? formatUntrustedSigner(untrusted) : printPublicKey(signer)}`;
   const signed =
@@ -48,8 +48,8 @@ export function formatOrigin(
   return `${printable(path)}: ${image}, ${signed}${from}${newer}`;
 }
 
-export function originToJson(origin: Extract<ReadResult, { ok: true }>["origin"]) {
-  const { address, timestamp, signers, arriving } = origin;
+export function provenanceToJson(provenance: Extract<ReadResult, { ok: true }>["provenance"]) {
+  const { address, timestamp, signers, arriving } = provenance;
   return {
     address,
     signed: timestamp === null ? null : new Date(timestamp).toISOString(),
