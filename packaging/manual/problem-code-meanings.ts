@@ -107,7 +107,7 @@ export const PROBLEM_CODE_MEANINGS: Readonly<Record<ProblemCode, string>> = {
   volume_in_path: "A volume is mounted inside a version.",
   version_damaged: "The stored version differs from its index.",
   version_deleted:
-    "The version's directory, or an entry in it, was [deleted or renamed](repairs.md#deleted-paths).",
+    "The version's directory, or an entry in it, was [deleted or renamed](repairs.md#missing-directories).",
   hook_modified_files: "A hook has modified the files of the stored version.",
   repair_resumed: "The server is repairing damage that it found before its restart.",
   version_unreadable: "A disk error prevents the server from reading the stored version.",
