@@ -85,7 +85,10 @@ function chooseServers(context: StepContext, watched: WatchedPath) {
     if (report === null && link.failure === null && !hasOtherReport(state, watched, chosen))
       return { chosen, isSettled: false };
     if (report?.kind !== "served") continue;
-    if (isNamed(state, address)) learnFallbacks(state, watched, address, report);
+    if (feed.hasNewPeers && isNamed(state, address)) {
+      learnFallbacks(state, watched, address, report);
+      feed.hasNewPeers = false;
+    }
     sources += 1;
     const isSuspect = !isReliable({ link, feed });
     if (sources === SOURCES_MAX || (!isSuspect && !isLaterVersion(newest, report.version))) break;

@@ -57,7 +57,7 @@ export function createLink(address: Address): ServerLink {
 }
 
 export function createFeed(watched: WatchedPath): Feed {
-  return { watched, report: null, requested: 0, confirmed: 0 };
+  return { watched, report: null, hasNewPeers: false, requested: 0, confirmed: 0 };
 }
 
 export function closeLink(link: ServerLink, out: Effect[]): void {
@@ -120,6 +120,7 @@ function applyReport(
     if (feed === undefined) continue;
     recordRemoval(feed, report);
     feed.report = report;
+    feed.hasNewPeers = true;
   }
 }
 

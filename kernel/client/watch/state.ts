@@ -88,6 +88,8 @@ export type Feed = {
   readonly watched: WatchedPath;
   /** Null until the server has responded, and after it has failed. */
   report: PathReport | null;
+  /** True until the report's peers have become the fallbacks. That happens once, because another path may bring a later list. */
+  hasNewPeers: boolean;
   /** The generation at the latest request for the path, and at the latest one that has had its response. */
   requested: number;
   confirmed: number;
