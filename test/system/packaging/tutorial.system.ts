@@ -1,6 +1,6 @@
 /**
  * Follows `docs/tutorial.md` as printed, on three Debian machines under systemd-nspawn. The resulting cluster then runs
- * the restore procedures of `docs/recovery.md`. Requires root and a Debian mirror.
+ * the restore procedures of the manual. Requires root and a Debian mirror.
  */
 import { readFileSync } from "node:fs";
 import { afterAll, beforeAll, expect, test } from "vitest";
@@ -37,11 +37,17 @@ test("each command prints the documented output, and the result is a closed clus
 test("the restore procedures recover a deleted path and a whole cluster, also on mount points", {
   timeout: TIMEOUT_MS,
 }, async () => {
-  const manual = readFileSync("docs/recovery.md", "utf8");
-  const [backUp, recoverPath, stop, replaceData, replaceConfiguration, start] = parseMarkdown(
-    "docs/recovery.md",
-    manual.slice(manual.indexOf("## Back up and restore")),
-  ).code.flatMap(({ language, text }) => (language === "sh" ? [text] : []));
+  const commandsBelow = (page: string, heading: string) => {
+    const manual = readFileSync(page, "utf8");
+    return parseMarkdown(page, manual.slice(manual.indexOf(heading))).code.flatMap(({ language, text }) =>
+      language === "sh" ? [text] : [],
+    );
+  };
+  const [backUp, recoverPath] = commandsBelow("docs/recovery.md", "## Back up and restore");
+  const [stop, replaceData, replaceConfiguration, start] = commandsBelow(
+    "docs/cluster.md",
+    "### Restore a server",
+  );
   const runSteps = (n: number, ...steps: readonly (string | undefined)[]) => network.on(n, steps.join("\n"));
   const deploy = (name: string, file: string) =>
     network.succeed(`mkdir -p ${file}; echo content > ${file}/${file}
