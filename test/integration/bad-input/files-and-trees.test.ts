@@ -135,7 +135,7 @@ test("BK6 a public key is loaded only once when it appears twice in one key file
   ]);
   const ending = [{ key, until: 9e12, name: null, uploads: true }];
   const version = { timestamp: 1, image: "00" as ImageId, signatures: [] };
-  const arrival = { origin: { kind: "peer", address: "a:1" as Address, listing: "" }, version } as const;
+  const arrival = { sender: { kind: "peer", address: "a:1" as Address, listing: "" }, version } as const;
   const now = { mono: 0 as MonoMs, wall: 1 as UnixMs };
   expect(authorisedKeysFor({ master: [key], named, ending }, directory, arrival, now)).toEqual([key]);
 });

@@ -68,7 +68,7 @@ const validIndex = printIndex(indexOf(TREE), digestBytes);
 function readingOf(text: Uint8Array, signers: number, timestamp = 1): ReadResult {
   const parsed = parseIndex(text, { image: null }, digestBytes);
   if (!parsed.ok) return { ok: false, code: "index_invalid", detail: parsed.code, text };
-  const origin = {
+  const provenance = {
     address: "1.1.1.1:1" as Address,
     timestamp,
     hosts: new Map(),
@@ -77,7 +77,7 @@ function readingOf(text: Uint8Array, signers: number, timestamp = 1): ReadResult
     signatures: [],
   };
   const keys = Array.from({ length: signers }, () => "key") as never[];
-  return { ok: true, index: parsed.value, text, file: null, origin: { ...origin, signers: keys } };
+  return { ok: true, index: parsed.value, text, file: null, provenance: { ...provenance, signers: keys } };
 }
 
 function edited(change: (text: string) => string): Uint8Array {
