@@ -140,11 +140,16 @@ export function quorate({ model, world }: CheckedRun): Invariant {
               model.configsSince(name, since).every((each) => each.machine === machine && each.isServing),
             ),
         );
+    // A voter that has seen its own address leave DNS no longer lists itself.
+    const omitsItself = (host: string): boolean =>
+      model.configsSince(host, since).some(({ listedAddress }) => listedAddress === null);
     const seats = previous?.members ?? [];
     const delisted = seats.filter(
       (seat) =>
         2 *
-          seats.filter((voter) => voter !== seat && hostsOf(voter).some((host) => omits(host, seat))).length >
+          seats.filter((voter) =>
+            hostsOf(voter).some((host) => (voter === seat ? omitsItself(host) : omits(host, seat))),
+          ).length >
         seats.length,
     );
     return delisted.length > 0 && members.length >= seats.length - delisted.length - 1;
