@@ -86,7 +86,11 @@ export function samplePaths(
       const paths = due.get(host);
       if (paths === undefined || runningStateOf(server) === null) return;
       due.delete(host);
-      for (const path of paths) if (serves(model.config(host), path)) check(server, path);
+      // During a reload, the server still has an earlier configuration, in which the path may be a base directory.
+      const configs = model.configsSince(host, model.env.now());
+      for (const path of paths)
+        if (configs.every((config) => serves(config, path))) check(server, path);
+        else if (serves(model.config(host), path)) dueAt(host).add(path);
     },
   };
 }
