@@ -167,6 +167,7 @@ export function reversible({ model }: CheckedRun): Invariant {
   return {
     onFact(fact) {
       if (fact.kind === "rollback_planned") checkPlan(fact);
+      if (fact.kind === "recall_planned") rollbackClients.add(fact.host);
       if (fact.kind !== "hook_ended") return;
       const key = locationKey(fact.host, fact.path, fact.image);
       if (fact.result !== "ok") hookFailures.add(`${key} ${fact.hook}`);
