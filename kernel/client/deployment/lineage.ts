@@ -105,17 +105,20 @@ export function containsBuild(lineage: Lineage, image: ImageId, wanted: Readonly
   if (lineage.known.some((each) => each.commit !== undefined && buildIdOf(builds, each.id) === id))
     return "no";
   const at = releases.versions.findIndex((each) => releaseIdOf(each) === id);
-  if (at < 0) return "unknown";
-  if (releases.versions[at]?.isUnverified === true) return "no"; // A change has no canaries.
+  const version = releases.versions[at];
+  if (version === undefined) return "unknown";
+  if (version.isUnverified) return "no"; // A change has no canaries.
   const earlier = releases.versions
     .slice(at + 1)
     .filter((each) => !each.isTakenBack && !isRolledBack(releases, each));
-  const base = earlier.find(
+  const described = earlier.filter(
     (each) => commitOf(each.annotations) !== undefined || origins.has(releaseIdOf(each)),
   );
-  if (base !== undefined) {
-    const before = { ...lineage, releases: { ...releases, versions: earlier } };
-    return containsBuild(before, base.image, wanted) === "no" ? "no" : "unknown";
+  const before = { ...lineage, releases: { ...releases, versions: earlier } };
+  for (const base of described) {
+    if (containsBuild(before, base.image, wanted) !== "no") return "unknown";
+    // A server that has missed this base, as in a partition, may have applied the change to an earlier one.
+    if (version.holders.every((each) => base.holders.includes(each))) return "no";
   }
   // Changes may have pushed their build out of the history.
   const known = lineage.known.map((each) => ({ ...each, id: buildIdOf(builds, each.id) }));
