@@ -125,7 +125,7 @@ export const PROBLEMS = {
     "Follow the message, and delete any damaged file that was kept under another name. The problem clears without a restart.",
   ],
   "download PATH": [
-    "A version cannot be stored on this server, no client or server has its data, or no data has arrived for five minutes.",
+    "A version cannot be stored on this server, no client or server has its data, or no data has arrived for five minutes, or for one in the retry of an abandoned download.",
     "Follow the message, and look up its disk code if it has one. The server retries automatically.",
   ],
   "approval of PATH": [

@@ -73,7 +73,7 @@ import { sendReceipts, notifyAborted, notifyRemoved } from "../replication/recei
 import { discardAntiEntropyState, invalidateReconciledBase } from "../state/replication/anti-entropy.ts";
 import { isInKeepList, type ImageRemoval, resetRetentionDecisions } from "../state/maintenance/retention.ts";
 import { scrubFirst, clearScrubState } from "../state/maintenance/scrub.ts";
-import { clearDownloadStall } from "../monitoring/stalls/stalled-downloads.ts";
+import { clearDownloadStall, noteAbortedDownload } from "../monitoring/stalls/stalled-downloads.ts";
 import { countCommitted, receiptCountOf } from "../replication/votes/register.ts";
 import { refreshMounts } from "../monitoring/problems/mount-points.ts";
 import { type NodeState, logEvent } from "../state/node-state.ts";
@@ -376,6 +376,7 @@ function updateCopyHealth(node: NodeState, event: EventExcept<"superseded" | "re
 function updateProblems(node: NodeState, event: ChangeEvent): void {
   switch (event.kind) {
     case "given_up":
+      noteAbortedDownload(node, event.download);
       return noteFailedVersion(node, event.download.path, event.download.pending);
     case "superseded":
       return setProblem(node, `download ${event.download.path}`, null);

@@ -7,6 +7,7 @@ import type { Symptom } from "../../../kernel/boundary/status/problem-codes/defi
 import { explainsAt } from "../../../kernel/boundary/status/problem-symptoms.ts";
 import { nameOf, type VPath } from "../../../kernel/core/model/ids.ts";
 import type { NodeState } from "../../../kernel/server/dispatch/step.ts";
+import { pathStateAt } from "../../../kernel/server/state/path-state.ts";
 import { baseOf, directoryKeyOf, serves } from "../../model/configuration.ts";
 import { imageOf, isOlder } from "../../model/facts.ts";
 import { listEachOther } from "../../model/membership.ts";
@@ -104,7 +105,11 @@ export const accountedPaths: InvariantFactory = ({ model }) => {
           const state = runningStateOf(host);
           if (state === null || !serves(model.config(host.name), path)) continue;
           const [symptom, difference] = findDifference(host.name, state, path, names) ?? [];
-          if (symptom !== undefined && !reports(host, symptom, path))
+          // A peer's version replaces a tree without a record, so the problem of that download explains the tree.
+          const awaitsDownload =
+            pathStateAt(state, path as VPath).kind === "unrecorded" &&
+            reports(host, "blocked_download", path);
+          if (symptom !== undefined && !reports(host, symptom, path) && !awaitsDownload)
             return [
               "silent_divergence",
               `at ${path}, ${host.name} has ${difference}, but no problem explains that`,

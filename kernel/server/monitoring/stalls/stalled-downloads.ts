@@ -44,6 +44,7 @@ export function updateDownloadStalls(node: NodeState, elapsedMs: number): void {
       networkStallMs: 0,
       diskStallMs: 0,
       seenAtPeers: null,
+      abandoned: null,
       isStalled: false,
       ranAt: node.now.mono,
     };
@@ -111,7 +112,11 @@ export function stallCauseOf(node: NodeState, download: Download, now: MonoMs): 
   // than the download's.
   if (progress.diskStallMs >= limits.stillMs)
     return { kind: "disk", disk: findStalledDisk(node.stalls.disks, limits.stillMs / 2) };
-  if (progress.networkStallMs < limits.stillMs || !REMOTE_PHASES.includes(download.phase.kind)) return null;
+  // A retry receives the available files again, which resets the timer, and is abandoned before that can expire.
+  const idleMs = Math.min(progress.networkStallMs, now - download.progress.lastProgressAt);
+  const hasStalledAgain = progress.abandoned === download.pending.image && idleMs >= limits.abandonMs / 2;
+  if (progress.networkStallMs < limits.stillMs && !hasStalledAgain) return null;
+  if (!REMOTE_PHASES.includes(download.phase.kind)) return null;
   const holder =
     progress.seenAtPeers === download.pending.image ? "servers" : remainingSourceOf(node, download);
   if (holder === "client") return null;
@@ -144,6 +149,12 @@ export function isStalled(node: NodeState, download: Download): boolean {
   return (
     hasNoConnectedSource(node, download) || stallCauseOf(node, download, node.runtime.clock.mono) !== null
   );
+}
+
+/** Remembers an aborted download that was waiting for data, so that its retry is reported if it stalls too. */
+export function noteAbortedDownload({ stalls: { paths } }: NodeState, { path, pending }: Download): void {
+  const progress = paths.get(path);
+  if (progress !== undefined) progress.abandoned = progress.networkStallMs > 0 ? pending.image : null;
 }
 
 /** Stops tracking stalls at a path, because its image was committed or is no longer wanted. */

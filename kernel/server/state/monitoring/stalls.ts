@@ -65,6 +65,8 @@ export type DownloadStallTimers = {
    * occasionally.
    */
   seenAtPeers: ImageId | null;
+  /** The image of the last download that was aborted during a stall. */
+  abandoned: ImageId | null;
   /** Whether the download was stalled in the previous round, so that each stall is logged only once. */
   isStalled: boolean;
   /** When a download was last running at this path. */

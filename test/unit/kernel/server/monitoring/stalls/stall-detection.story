@@ -95,3 +95,13 @@ start peers=0; watch problems=what; space isFrozen=true; wait 2s; space; wait 2s
 ----
   after 1s: problem: frozen disk /srv/site: the disk has not responded for at least a minute: check the kernel log (dmesg), and whether a backup has frozen the file system (fsfreeze --unfreeze thaws it)
   after 1s: problem over: frozen disk /srv/site
+
+# reports the retry of an abandoned download that stalls again after it has received other data
+define attempt: upload a A@$*; done put_promise; done load_index blocks=3; done prepare_stage missing=all; wait 2s
+start peers=0; watch problems=what abort
+attempt 0; close c1; wait 3min until=abort; done abort; wait 10s
+----
+  after 118s: disk abort /site/a
+connect c1; attempt 1; done GetBlock write_block; wait 1s; close c1; wait 70s
+----
+  after 1min: problem: download /site/a: no data has arrived for several minutes: no server or client has the remaining data: deploy the version again
