@@ -23,8 +23,11 @@ export function gentleActions({ model }: CheckedRun): Invariant {
     const fail = (what: string): never => {
       throw new Violation("service_disturbed", `${host} ${what}`);
     };
-    if (event.type === "refused" && event.counted.every((by) => by === "server"))
-      fail(`has exhausted the start limit of ${unit}`);
+    if (event.type === "refused" && event.counted.every((by) => by === "server")) {
+      // With a limit of one, the start that an action needs leaves none for systemd or the operator.
+      const isUnavoidable = event.counted.length === 1 && event.by !== "server";
+      if (!isUnavoidable) fail(`has exhausted the start limit of ${unit}`);
+    }
     if (unit !== RELOADED_UNIT) return;
     if (event.type === "entered" && event.cause === "exit") recovering.add(host);
     if (event.type === "entered" && event.cause === "restart") fail(`restarts ${unit}`);

@@ -47,7 +47,7 @@ export type UnitEvent =
       readonly cause: "start" | "exit" | "restart" | "stop" | "reset" | "power_cut";
     }
   /** The start limit has refused a start, because of the `counted` ones. */
-  | { readonly type: "refused"; readonly counted: readonly Initiator[] };
+  | { readonly type: "refused"; readonly by: Initiator; readonly counted: readonly Initiator[] };
 
 export type SystemdEnvironment = {
   readonly timeline: Timeline;
@@ -144,7 +144,7 @@ export function createSimSystemd(files: readonly UnitFile[], environment: System
     if (unit.limit === null || timeline.now() - unit.limit.since > START_LIMIT_MICROS)
       unit.limit = { since: timeline.now(), counted: [] };
     if (file.startsMax > 0 && unit.limit.counted.length >= file.startsMax) {
-      notify(file.name, { type: "refused", counted: [...unit.limit.counted] });
+      notify(file.name, { type: "refused", by, counted: [...unit.limit.counted] });
       return fail(unit, "start-limit-hit");
     }
     unit.limit.counted.push(by);
