@@ -12,7 +12,12 @@ import { isUnitDown } from "../../releases/services/scheduler.ts";
 import { pathStateAt, servedVersionAt } from "../../state/path-state.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import { hasPendingHook, isHookStateLoaded } from "../../state/releases/hooks.ts";
-import { type Join, markServicesChanged, unitsOfDirectory } from "../../state/releases/services.ts";
+import {
+  type Join,
+  markServicesChanged,
+  type Unit,
+  unitsOfDirectory,
+} from "../../state/releases/services.ts";
 import { countStoredPaths } from "../../state/path-inventory.ts";
 
 /** Called when the server has scanned its disks, and whenever an empty server begins to catch up again. */
@@ -87,14 +92,19 @@ function unscannedWithHook({ directories, config }: NodeState): readonly VPath[]
     .map((key) => `/${key}` as VPath);
 }
 
-/** A unit counts as down until its first query. An action changes the answer only once it has ended. */
+/** A unit counts as down until its first query. */
 function directoriesWithUnitDown(node: NodeState): readonly VPath[] {
   return [...node.directories.paths].filter((path) =>
     unitsOfDirectory(node.config, keyOf(path)).some(({ unit: name }) => {
       const unit = node.services.units.get(name);
-      return unit?.status === undefined || (unit.action?.wasDown ?? isUnitDown(node, unit));
+      return unit?.status === undefined || isDownOrRecovering(node, unit);
     }),
   );
+}
+
+/** An action shows that its unit has recovered only once it has ended, but it may find the unit down at any step. */
+function isDownOrRecovering(node: NodeState, unit: Unit): boolean {
+  return unit.action?.wasDown === true || isUnitDown(node, unit);
 }
 
 /** Describes what the join is waiting for, or returns null. The text names no path or unit, because it is public. */
@@ -103,9 +113,7 @@ export function joinObstacleOf(node: NodeState, matters: ((path: string) => bool
   if (join === null || (matters !== null && join.awaited !== null && ![...join.awaited].some(matters)))
     return null;
   if (join.isEnding) return "the server is recording that they have started";
-  const isDown = [...node.services.units.values()].some(
-    (unit) => unit.action?.wasDown ?? isUnitDown(node, unit),
-  );
+  const isDown = [...node.services.units.values()].some((unit) => isDownOrRecovering(node, unit));
   if (isDown) return "a listed service has failed: see `ciruela status`";
   return unscannedWithHook(node).length > 0
     ? "a directory with an `after` hook has not been read completely: see `ciruela status`"
