@@ -56,6 +56,7 @@ const MAJORITY_TIMEOUT_MS = 60_000;
 /** The time that a peer's listings may take to arrive after its first digests. */
 const COMPARISON_MS = 10_000;
 const DIGEST_REQUEST_INTERVAL_MS = 20_000;
+const DIGEST_REFRESH_INTERVAL_MS = 60_000;
 /** Digests get up to half of a gossip packet, so a list that is shorter than this was not cut off. */
 const COMPLETE_DIGESTS_BYTES = 400;
 const DIGEST_ENTRY_BYTES = 40;
@@ -74,8 +75,12 @@ export function recordGossipedDigests(
   for (const base of digests.keys()) bytes += utf8Length(base) + DIGEST_ENTRY_BYTES;
   const isComplete = digests.size < node.config.limits.baseDirsInPacketMax && bytes < COMPLETE_DIGESTS_BYTES;
   const report = recordDigests(node, address, digests, isComplete);
-  if (report === null || report.isComplete || isComplete) return;
-  if (report.requestedAt !== null && node.now.mono - report.requestedAt < DIGEST_REQUEST_INTERVAL_MS) return;
+  if (report === null || isComplete) return;
+  // Only a complete list shows that the peer has dropped a base directory, as after the abort of its only download.
+  const mayBeStale = report.unmatched.size > 0 && node.downloads.running.size === 0;
+  if (report.isComplete && !mayBeStale) return;
+  const intervalMs = report.isComplete ? DIGEST_REFRESH_INTERVAL_MS : DIGEST_REQUEST_INTERVAL_MS;
+  if (report.requestedAt !== null && node.now.mono - report.requestedAt < intervalMs) return;
   report.requestedAt = node.now.mono;
   requestPage(node, { kind: "page", address }, "/base-dirs/");
 }
