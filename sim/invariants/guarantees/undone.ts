@@ -182,11 +182,13 @@ export function undone({ model }: CheckedRun): Invariant {
 
   function checkRecall({ host, path, build, from, target, survey }: Fact<"recall_planned">): void {
     // A change that is still arriving is cancelled with its build, and its command fails.
-    const wasLive = survey.responding.some((each) =>
-      model
-        .replica(each, path)
-        .history.some(({ at, tree }) => at < survey.startedAt && imageOf(tree) === from),
-    );
+    const wasLive = survey.responding.some((each) => {
+      const { history, download, confirmed, committedAt } = model.replica(each, path);
+      // A version is arriving until its commit has ended, which is later than the switch.
+      if (download?.image === from || (confirmed?.image === from && committedAt >= survey.startedAt))
+        return false;
+      return history.some(({ at, tree }) => at < survey.startedAt && imageOf(tree) === from);
+    });
     const [replaced, restored] = [model.contentOf(path, from), model.contentOf(path, target)];
     const problem = descendsFrom(path, restored, build)
       ? `returns ${path} to ${model.describe(path, target)}, which has the build that it names`

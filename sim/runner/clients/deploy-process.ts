@@ -31,7 +31,9 @@ export type CommandTools = {
   readonly host: DeploymentHost;
 };
 
-export type CommandClient = Partial<Pick<UpdateObserver, "reported" | "surveyed" | "rewrite" | "noticed">> & {
+export type CommandClient = Partial<
+  Pick<UpdateObserver, "reported" | "surveyed" | "readingLog" | "rewrite" | "noticed">
+> & {
   readonly key: SigningKey;
   readonly confirm: ConfirmRequirement | null;
   /** True if the user asks for a kept version that may have failed, instead of leaving the choice to the client. */

@@ -33,6 +33,9 @@ export type TaskMachineFactories = {
     | "uploads"
     | "submit"
     | "branch"]: MachineFactory<Kind>;
+} & {
+  /** Observes the `page` tasks, which need no machine of the caller. */
+  readonly onPage?: (target: string) => void;
 };
 
 type RunningTask = {
@@ -62,11 +65,13 @@ export function createRoutineMachine<Result>(
         (op) => ({ kind: "resolve", op, name }),
         (event) => (event.kind === "resolved" ? event.addresses : []),
       ),
-    page: ({ address, target }) =>
-      singleRequest(
+    page({ address, target }) {
+      machines.onPage?.(target);
+      return singleRequest(
         (op) => ({ kind: "http_get", op, address, path: target }),
         (event) => (event.kind === "http_got" ? parseJsonPage(event.body) : null),
-      ),
+      );
+    },
   };
   const running = new Map<TaskOf<TaskKind>, RunningTask>();
   const operations = new Map<OpId, { readonly task: TaskOf<TaskKind>; readonly op: OpId }>();

@@ -1,4 +1,5 @@
 /** The process of a client that runs one of the kernel's update routines, with real readers, surveys and uploaders. */
+import { LOG_ROUTE } from "../../../kernel/boundary/status/status-page-parser.ts";
 import type { Effect } from "../../../kernel/boundary/effect.ts";
 import type { UploaderReport } from "../../../kernel/boundary/upload-events.ts";
 import type { ServerMemory } from "../../../kernel/client/pool/server-memory.ts";
@@ -45,6 +46,8 @@ export type UpdateObserver = {
   /** Lets a script line set what no option of a command can. */
   rewrite?(job: uploader.UploadJob): uploader.UploadJob;
   surveyed?(servers: readonly survey.SurveyedServer[]): void;
+  /** Called when the client requests a log. The last survey has then served only to find the servers that have one. */
+  readingLog?(): void;
   noticed?(kind: string): void;
   ended(ending: Change["ending"]): void;
 };
@@ -198,6 +201,9 @@ function taskMachinesOf(
         now,
       ),
     survey: surveyMachineOf(path, observer),
+    onPage(target) {
+      if (target.startsWith(LOG_ROUTE)) observer.readingLog?.();
+    },
     submit: (request) => createSubmitter(request, features),
     upload: ({ job, entryPoints, rules, ...reporting }, now) =>
       upload([job], { clusters: [{ name: "cluster", entryPoints }], ...rules }, reporting, now),

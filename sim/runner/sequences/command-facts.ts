@@ -23,6 +23,7 @@ export class CommandFacts {
   readonly #cluster: SimulatedCluster;
   readonly #command: ObservedCommand;
   #survey: Survey;
+  #previousSurvey: Survey | null = null;
   /** When the previous task ended. The next survey starts no earlier. */
   #taskEndedAt: number;
   #hasDeployed = false;
@@ -42,6 +43,7 @@ export class CommandFacts {
       const [holder, clone] = answered && isConfigured !== false ? serversWithId(model, machine ?? "") : [];
       return holder === undefined || clone !== undefined ? [] : { holder, versions: versions ?? [] };
     });
+    this.#previousSurvey = this.#survey;
     this.#survey = {
       startedAt: this.#taskEndedAt,
       responding: responses.map(({ holder }) => holder),
@@ -53,6 +55,11 @@ export class CommandFacts {
     if (this.#undo === null) return;
     this.#undo.hasSurveyed = true;
     this.#undo.hasMissedServer ||= servers.some(({ answered }) => !answered);
+  }
+
+  /** The client takes no version from the survey that precedes the log, so it still decides from the one before. */
+  readingLog(): void {
+    this.#survey = this.#previousSurvey ?? this.#survey;
   }
 
   uploading({ role, known, signedAt }: UploadJob): void {

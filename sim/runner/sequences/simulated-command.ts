@@ -254,6 +254,7 @@ export function startCommand(
           recordSurvey(reports.builds, servers);
           facts.surveyed(servers);
         },
+        readingLog: () => facts.readingLog(),
         reported(report, isSilent) {
           if (!isSilent) reports.report(report);
           facts.reported(report);
