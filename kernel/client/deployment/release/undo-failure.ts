@@ -75,12 +75,15 @@ export function* undoFailedDeployment(
   for (let since = yield* currentTime(), pollMs = POLL_MS; ; ) {
     const { view, history } = yield* observeHistory(run, place);
     if (view.responding.length === 0) return { kind: "unreachable" };
-    const holders = holdersOf(view.responding, failed);
-    if ("kind" in history) return { kind: holders.length > 0 ? "no_target" : "not_live" };
+    const serving = holdersOf(view.responding, failed);
+    if ("kind" in history) return { kind: serving.length > 0 ? "no_target" : "not_live" };
     let plan = planUndo(history, yield* traceLaterVersions(place, history, failed), failed);
     const last = cancellations.at(-1);
     if (last !== undefined && !isOutranked(last, plan, history, cancellations.length)) {
       const faults = findRestorationFaults(view.responding, last.from, last.target.image);
+      const holders = view.responding.filter(
+        (each) => serving.includes(each) || mayBeCommitting(each, failed),
+      );
       const isSwitching = holders.some((holder) => !faults.some(({ server }) => server === holder));
       const isStarting = faults.some(({ kind }) => kind === "after_pending");
       plan = {
@@ -159,6 +162,11 @@ function isOutranked(
   if ((step.kind === "not_live" && isRestored) || (step.kind === "cancel" && attempts === ATTEMPTS_MAX))
     return false;
   return (newestReleaseIn(history)?.timestamp ?? 0) > rollbackTimestampOf(from);
+}
+
+/** A server reports a version as a download until its commit has ended. On a slow disk, that is long after the switch. */
+function mayBeCommitting({ holdings }: SurveyedServer, { image }: FailedDeployment): boolean {
+  return holdings.some((each) => each.image === image && each.hold === undefined && each.hasSource !== false);
 }
 
 function holdersOf(

@@ -2,16 +2,19 @@
  * Decides whether a server may confirm an image to a client, either in `GetIndexAt` or at `/confirmation/PATH/`.
  */
 import { type ImageId, levelOf, parseVPath, type VPath } from "../../../core/model/ids.ts";
-import { imageFor } from "../../state/path-state.ts";
+import { imageFor, pathStateAt } from "../../state/path-state.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import { percentDecode } from "../../../boundary/status/status-page-parser.ts";
 import { digestOfPeers } from "../../../boundary/status/peer-digest.ts";
 import { peersOf } from "../../../gossip/peer-table.ts";
 import { silentPeerEntries } from "../../cluster/membership/roster.ts";
 
-/** Returns the image that this server may confirm to a client. */
+/**
+ * Returns the image that this server may confirm to a client. A running commit may already have replaced it, and a rollback
+ * to that image would then succeed while applications read the faulty build.
+ */
 export function confirmedImageAt(node: NodeState, path: VPath): ImageId | null {
-  return imageFor(node, path, "confirm");
+  return pathStateAt(node, path).activity === "committing" ? null : imageFor(node, path, "confirm");
 }
 
 type ConfirmationPage = {
