@@ -34,7 +34,10 @@ export function startTimedCommand(cluster: SimulatedCluster, verb: VerbOf<"comma
           verb.namesId === true || data !== undefined
             ? idOf({ ...buildOf(build), ...(data !== undefined && dataOf(data)) })
             : commitOfBuild(build);
-        return verb.isShort === true ? name.slice(0, SHORT_NAME_DIGITS) : name;
+        // A commit begins with the number of its build, so a prefix of that number would name other builds.
+        return verb.isShort === true
+          ? name.slice(0, Math.max(SHORT_NAME_DIGITS, `${build}`.length + 1))
+          : name;
       };
       return { faulty: nameOf(from), to: nameOf(target) };
     },
