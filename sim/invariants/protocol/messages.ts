@@ -73,14 +73,21 @@ export const correctMessages: InvariantFactory = ({ model, crypto }) => {
     if (hasTrueMessages(model)) throw new Violation("wrong_answer", `${name} ${detail}`);
   }
 
-  /** By operation, the type of the response that a process has received, and compresses in order to forward it. */
-  const compressing = perProcess(() => new Map<number, string>());
+  /** By operation, the type of the response that a process has received, and recodes in order to forward it. */
+  const recoding = perProcess(() => new Map<number, string>());
 
   return {
     onStep(host, { event, effects, received, sent }) {
-      if (received?.kind === "response")
+      const origin =
+        received?.kind === "response"
+          ? received.type
+          : event.kind === "compressed" || event.kind === "decompressed"
+            ? recoding(host).get(event.op)
+            : undefined;
+      if (origin !== undefined)
         for (const effect of effects)
-          if (effect.kind === "compress") compressing(host).set(effect.op, received.type);
+          if (effect.kind === "compress" || effect.kind === "decompress")
+            recoding(host).set(effect.op, origin);
       if (sent.length === 0 && !("conn" in event)) return;
       const connections = connectionsOf(host);
       if (event.kind === "conn_open")
@@ -100,10 +107,6 @@ export const correctMessages: InvariantFactory = ({ model, crypto }) => {
         const request = incoming?.get(frame.id);
         incoming?.delete(frame.id);
         // A client forwards a server's response unchanged, and that response has been checked at its origin.
-        const origin =
-          event.kind === "compressed"
-            ? compressing(host).get(event.op)
-            : received?.kind === "response" && received.type;
         const isForwarded = !model.servers.has(host.name) && origin === frame.type;
         if (request === undefined || (frame.type !== request.type && frame.type !== "Error"))
           failResponse(host, `sent a ${frame.type} response without such a request`);
