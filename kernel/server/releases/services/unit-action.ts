@@ -45,6 +45,8 @@ const SLOW_LOOP_MS = 60_000;
 const QUERY_TIMEOUT_MS = 30_000;
 /** The response of systemd to a reload of a unit that is not running. */
 const NOT_ACTIVE = "is not active, cannot reload";
+/** The response of systemd to a start that a stop has replaced. */
+const JOB_CANCELLED = /^Job for \S+ canceled/m;
 
 type StepOf<Kind extends ActionStep["kind"]> = Extract<ActionStep, { kind: Kind }>;
 type Context = { readonly node: NodeState; readonly unit: Unit; readonly action: RunningAction };
@@ -126,6 +128,10 @@ export function handleActionResult(
       return paceStart(context, step);
     case "command": {
       if (result.isDenied === true) action.denied.push(step.command);
+      // Once systemd has taken our start, an inactive unit is one that an operator has stopped.
+      const wasTaken =
+        step.command === "start" && (result.kind === "ok" || JOB_CANCELLED.test(result.output));
+      if (wasTaken && node.services.starting.delete(unit.name)) markServicesChanged(node.services);
       const { invocation, restartsMax } = step;
       if (result.kind === "ok") return beginSettling(context, { invocation, restartsMax });
       // The process has died between our query and the reload, so it has never loaded the new build.
