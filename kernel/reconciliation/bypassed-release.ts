@@ -12,8 +12,8 @@ import type { ImageId, VPath } from "../core/model/ids.ts";
 import { RECORD_KINDS } from "../core/model/record.ts";
 import { releaseIdOf } from "../core/model/release.ts";
 import { deploymentRecordOf, originAt, roleAt } from "./logged-version.ts";
-import { entriesUntil, entryAt, type RecordLog, recordsOf } from "./record-log.ts";
-import type { Version, VersionRank } from "./version.ts";
+import { entriesUntil, entryAt, type ParentLink, type RecordLog, recordsOf } from "./record-log.ts";
+import { compareVersions, rankOf, type Version, type VersionRank } from "./version.ts";
 
 export type Bypass =
   | { readonly kind: "none" }
@@ -22,8 +22,6 @@ export type Bypass =
   /** `change` was the first to outrank the version. `evidence` has the times of the entries that the result needs. */
   | { readonly kind: "bypassed"; readonly change: ImageId; readonly evidence: readonly number[] };
 
-type Link = { readonly version: VersionRank; readonly parent: VersionRank; readonly isChange: boolean };
-
 const NONE: Bypass = { kind: "none" };
 
 /** Decides whether `live` has replaced the build of `served` without a deployment or a rollback. */
@@ -31,7 +29,7 @@ export function findBypass(log: RecordLog, path: VPath, served: Version, live: V
   if (served.timestamp >= live.timestamp || linkOf(log, path, live) === null) return NONE;
   const root = originAt(log, path, live)?.root?.id;
   if (root === (originAt(log, path, served)?.root?.id ?? releaseIdOf(served))) return NONE;
-  const fork = [...ancestryOf(log, path, live, served.timestamp)].at(-1);
+  const fork = findOldestLink(log, path, live, served.timestamp);
   const oldest = fork?.parent ?? live;
   if (oldest.timestamp > served.timestamp) return isLogged(log, path, oldest) ? NONE : { kind: "unknown" };
   if (fork?.isChange !== true || oldest.image === served.image) return NONE;
@@ -44,25 +42,43 @@ export function findBypass(log: RecordLog, path: VPath, served: Version, live: V
   return { kind: "bypassed", change: fork.version.image, evidence };
 }
 
-/** Follows the parents of the versions that are later than `after`. Where the log was trimmed, it follows their root. */
-function* ancestryOf(log: RecordLog, path: VPath, from: VersionRank, after: number): Generator<Link> {
-  let link = linkOf(log, path, from);
-  while (link !== null) {
-    yield link;
-    const { parent } = link;
-    if (parent.timestamp <= after) return;
-    link = isLogged(log, path, parent)
-      ? linkOf(log, path, parent)
-      : findEarlierChange(log, path, link, after);
+/**
+ * Returns the last link of `ancestryOf`. A server needs it for each kept build after every change, so the walk skips what the
+ * previous one has covered. Otherwise a change would cost as much as all changes since the last deployment.
+ */
+function findOldestLink(log: RecordLog, path: VPath, from: VersionRank, after: number): ParentLink | null {
+  const shortcut = log.shortcuts.get(path);
+  let oldest: ParentLink | null = null;
+  for (let link = linkOf(log, path, from); link !== null; link = nextLinkOf(log, path, oldest, after)) {
+    const maySkip =
+      shortcut !== undefined &&
+      compareVersions(link.version, shortcut.from) === 0 &&
+      shortcut.to.version.timestamp > after;
+    oldest = maySkip ? shortcut.to : link;
   }
+  if (oldest !== null) log.shortcuts.set(path, { from: rankOf(from), to: oldest });
+  return oldest;
+}
+
+/** Follows the parents of the versions that are later than `after`. */
+function* ancestryOf(log: RecordLog, path: VPath, from: VersionRank, after: number): Generator<ParentLink> {
+  for (let link = linkOf(log, path, from); link !== null; link = nextLinkOf(log, path, link, after))
+    yield link;
+}
+
+/** Where the log was trimmed, this follows the root of the change. */
+function nextLinkOf(log: RecordLog, path: VPath, link: ParentLink, after: number): ParentLink | null {
+  const { parent } = link;
+  if (parent.timestamp <= after) return null;
+  return isLogged(log, path, parent) ? linkOf(log, path, parent) : findEarlierChange(log, path, link, after);
 }
 
 function findEarlierChange(
   log: RecordLog,
   path: VPath,
-  { version, parent }: Link,
+  { version, parent }: ParentLink,
   after: number,
-): Link | null {
+): ParentLink | null {
   const root = originAt(log, path, version)?.root?.id;
   for (const { time: timestamp, records } of entriesUntil(log, path, parent.timestamp)) {
     if (timestamp <= after) break;
@@ -74,7 +90,7 @@ function findEarlierChange(
 }
 
 /** Returns null for a version whose signer chose its build. The parent is always older, whatever the record claims. */
-function linkOf(log: RecordLog, path: VPath, version: VersionRank): Link | null {
+function linkOf(log: RecordLog, path: VPath, version: VersionRank): ParentLink | null {
   const record = deploymentRecordOf(entryAt(log, path, version.timestamp), version.image);
   const role = roleAt(log, path, version, record);
   if (role === "restore" || role === "retry") return null;

@@ -13,6 +13,14 @@ import { rollbackTimestampOf } from "./version-role.ts";
 import type { VersionRank } from "./version.ts";
 
 export type LogEntry = { readonly path: VPath; readonly time: number; readonly records: SignedRecord[] };
+/** A version and the one that it was made from. */
+export type ParentLink = {
+  readonly version: VersionRank;
+  readonly parent: VersionRank;
+  readonly isChange: boolean;
+};
+/** Following the parents of `from` leads to the link `to`. */
+type Shortcut = { readonly from: VersionRank; readonly to: ParentLink };
 type Bucket = { digest: string; readonly records: Map<string, SignedRecord> };
 
 export type RecordLog = {
@@ -22,6 +30,8 @@ export type RecordLog = {
   readonly paths: Map<VPath, LogEntry[]>;
   /** For each path, the records that remove it: deletions, and deployments that expire. */
   readonly removals: Map<VPath, readonly SignedRecord[]>;
+  /** For each path, the last walk of `bypassed-release.ts`. A record that arrives late invalidates it. */
+  readonly shortcuts: Map<VPath, Shortcut>;
   readonly buckets: Map<number, Bucket>;
   digest: string;
   /** The number of records that are not a version's signature. */
@@ -38,6 +48,7 @@ export function createRecordLog(): RecordLog {
     entries: [],
     paths: new Map(),
     removals: new Map(),
+    shortcuts: new Map(),
     buckets: new Map(),
     digest: EMPTY_LOG_DIGEST,
     statements: 0,
@@ -94,6 +105,7 @@ export function addRecord(log: RecordLog, record: SignedRecord): boolean {
   }
   if (entry.records.length >= ENTRY_RECORDS_MAX) return false;
   entry.records.push(record);
+  if (time <= (log.shortcuts.get(path)?.from.timestamp ?? -1)) log.shortcuts.delete(path);
   if (isRemoval(record.statement)) log.removals.set(path, [...(log.removals.get(path) ?? []), record]);
   toggle(log, record);
   return true;
@@ -114,7 +126,7 @@ export function dropEntries(log: RecordLog, dropped: ReadonlySet<LogEntry>): voi
   }
   for (const path of new Set(Array.from(dropped, (entry) => entry.path))) {
     const removals = (log.removals.get(path) ?? []).filter((record) => hasRecord(log, record));
-    if (entriesAt(log, path).length === 0) log.paths.delete(path);
+    if (entriesAt(log, path).length === 0) for (const table of [log.paths, log.shortcuts]) table.delete(path);
     if (removals.length === 0) log.removals.delete(path);
     else log.removals.set(path, removals);
   }

@@ -1,3 +1,4 @@
+import fc from "fast-check";
 import { expect, test } from "vitest";
 import { findBypass } from "../../../../kernel/reconciliation/bypassed-release.ts";
 import { addRecord, createRecordLog } from "../../../../kernel/reconciliation/record-log.ts";
@@ -6,9 +7,8 @@ const PATH = "/site/a";
 const versionOf = (text) => ({ image: text[0], timestamp: 10 * Number(text[1]) });
 
 /** `C3<A1` is a change to image A of time 1. `C3:assets:A` has a role and a base. */
-function logOf(versions) {
-  const log = createRecordLog();
-  let count = 0;
+function logOf(versions, log = createRecordLog()) {
+  let count = 2 * log.entries.length;
   for (const text of versions) {
     const { image, timestamp: time } = versionOf(text);
     const [, action, base] = text.split(":");
@@ -50,4 +50,34 @@ test.each([
   const versions = history.split(" ");
   const bypass = findBypass(logOf(versions), PATH, versionOf(served), versionOf(versions.at(-1)));
   expect(bypass.change ?? bypass.kind).toBe(expected);
+});
+
+test("reads only the new entries of the log after a further change", () => {
+  const log = logOf("A1 B2 C3<B2 D4<C3 E5<D4 F6<E5".split(" "));
+  findBypass(log, PATH, versionOf("A1"), versionOf("F6"));
+  logOf(["G7<F6"], log);
+  for (const entry of log.entries.filter(({ time }) => time === 30 || time === 40))
+    Object.defineProperty(entry, "records", { get: () => expect.unreachable("an old entry was read") });
+  expect(findBypass(log, PATH, versionOf("A1"), versionOf("G7")).kind).toBe("none");
+});
+
+test("gives the results of a fresh log, in whichever order records and queries arrive", () => {
+  const history = "A1 B2 C3<A1 D4<B2 E5<C3 F6 G7<E5 H8<G7 I9<F6".split(" ");
+  const orders = fc.shuffledSubarray(history, { minLength: 3 });
+  const queries = fc.array(fc.tuple(fc.constantFrom(...history), fc.constantFrom(...history)), {
+    minLength: 5,
+  });
+  fc.assert(
+    fc.property(orders, queries, (order, pairs) => {
+      const log = createRecordLog();
+      order.forEach((text, at) => {
+        logOf([text], log);
+        for (const [served, live] of pairs.map((pair) => pair.map(versionOf)))
+          expect(findBypass(log, PATH, served, live)).toEqual(
+            findBypass(logOf(order.slice(0, at + 1)), PATH, served, live),
+          );
+      });
+    }),
+    { seed: 1, numRuns: 200 },
+  );
 });
