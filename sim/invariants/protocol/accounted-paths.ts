@@ -7,7 +7,6 @@ import type { Symptom } from "../../../kernel/boundary/status/problem-codes/defi
 import { explainsAt } from "../../../kernel/boundary/status/problem-symptoms.ts";
 import { nameOf, type VPath } from "../../../kernel/core/model/ids.ts";
 import type { NodeState } from "../../../kernel/server/dispatch/step.ts";
-import { pathStateAt } from "../../../kernel/server/state/path-state.ts";
 import { baseOf, directoryKeyOf, serves } from "../../model/configuration.ts";
 import { imageOf, isOlder } from "../../model/facts.ts";
 import { listEachOther } from "../../model/membership.ts";
@@ -27,11 +26,12 @@ export const accountedPaths: InvariantFactory = ({ model }) => {
   }
 
   function findDifference(
-    host: string,
+    server: Host,
     state: NodeState,
     path: string,
     healthy: readonly string[],
   ): readonly [Symptom, description: string] | null {
+    const host = server.name;
     const { tree } = model.replica(host, path);
     const recorded = model.env.records(host, path).committed?.image ?? null;
     const listed =
@@ -39,7 +39,9 @@ export const accountedPaths: InvariantFactory = ({ model }) => {
       null;
     // The scrub's invariant covers files that a fault has modified or deleted.
     if (tree.kind !== "image" || tree.isDamaged) return null;
-    if (recorded === null && listed === null && !knowsPath(state, path)) return null;
+    // A peer's version replaces a tree without a record, so the problem of that download explains the tree.
+    const isUnrecorded = recorded === null && listed === null;
+    if (isUnrecorded && (!knowsPath(state, path) || reports(server, "blocked_download", path))) return null;
     const [onDisk, inDatabase, inCatalog] = [tree.image, recorded, listed].map((each) =>
       model.describe(path, each),
     );
@@ -104,12 +106,8 @@ export const accountedPaths: InvariantFactory = ({ model }) => {
         for (const path of model.signatures.keys()) {
           const state = runningStateOf(host);
           if (state === null || !serves(model.config(host.name), path)) continue;
-          const [symptom, difference] = findDifference(host.name, state, path, names) ?? [];
-          // A peer's version replaces a tree without a record, so the problem of that download explains the tree.
-          const awaitsDownload =
-            pathStateAt(state, path as VPath).kind === "unrecorded" &&
-            reports(host, "blocked_download", path);
-          if (symptom !== undefined && !reports(host, symptom, path) && !awaitsDownload)
+          const [symptom, difference] = findDifference(host, state, path, names) ?? [];
+          if (symptom !== undefined && !reports(host, symptom, path))
             return [
               "silent_divergence",
               `at ${path}, ${host.name} has ${difference}, but no problem explains that`,
