@@ -123,6 +123,9 @@ export default defineConfig(({ mode }) => ({
     // Node.js loads everything except the test files. Vitest turns each use of an import into a call, which makes loops several times slower.
     setupFiles: ["test/support/typescript.setup.ts"],
     server: { deps: { external: [/(?<!\.test|\.setup)\.ts$/] } },
+    // The projects differ in who loads the sources. With a shared cache, a worker would get two copies of a class.
+    sharedViteServer: false,
+    fsModuleCache: false,
     projects: REPEATED[mode] ?? [
       { extends: true, test: { name: "quick", include: ["test/**/*.{test.ts,story}"], exclude: [...LONG, ...ALONE] } },
       { extends: true, test: { name: "alone", include: ALONE, isolate: true, server: { deps: { inline: [/\.ts$/] } } } },

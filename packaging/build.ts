@@ -16,7 +16,7 @@ import {
   UPLOAD_REASONS,
 } from "../adapters/client/report/reason-codes.ts";
 import { buildSbom, licencesOf, readPackageInfo, packagesIn } from "./contents.ts";
-import { LIBRARY_GUARD, PROGRAM_GUARD } from "./node-version-guard.ts";
+import { LIBRARY_GUARD, OLDEST_NODE, PROGRAM_GUARD } from "./node-version-guard.ts";
 
 const ROOT = join(import.meta.dirname, "..");
 const DIST = join(ROOT, "dist");
@@ -147,7 +147,7 @@ const shared = {
   bundle: true,
   format: "cjs",
   platform: "node",
-  target: "node20.19",
+  target: `node${OLDEST_NODE}`,
   supported: { "dynamic-import": false }, // Compiles `import()` to `require`.
   logLevel: "warning",
   tsconfigRaw: "{}", // Ignores the separate tsconfig of each source directory.

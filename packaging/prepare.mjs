@@ -22,7 +22,7 @@ import { basename, dirname, join, resolve } from "node:path";
 const { env } = process;
 const INSTALL = ["install", "--include=dev", "--ignore-scripts", "--no-audit", "--no-fund"];
 /** Linters and test tools, which make up most of the dependencies by both count and size. */
-const NOT_FOR_BUILDING = /^(@biomejs|@types|cborg|fast-check|oxlint|playwright|typescript|vitest)/;
+const NOT_FOR_BUILDING = /^(@biomejs|@types|cborg|fast-check|oxlint|playwright|pure-rand|typescript|vitest)/;
 /** Overrides the options that the parent `npm` passes to its children through the environment. */
 const LOCAL_NPM_OPTIONS = { npm_config_global: "false", npm_config_location: "project", npm_config_dry_run: "false" };
 
@@ -76,11 +76,12 @@ function undoLink() {
   renameSync(join(dirname(installPath), aside[0]), installPath);
 }
 
-/** Returns an error message if this Node.js is older than `engines` allows, about which npm only warns. */
+/** Returns an error message if this Node.js is too old to build the programs, about which npm only warns. */
 function checkNodeVersion() {
-  const minimum = JSON.parse(readFileSync("package.json", "utf8")).engines.node.replace(">=", "");
-  const isOld = process.versions.node.localeCompare(minimum, "en", { numeric: true }) < 0;
-  return isOld ? `error: building Ciruela needs Node.js ${minimum} or later, but ${process.execPath} is ${process.version}` : null;
+  const { engines, config } = JSON.parse(readFileSync("package.json", "utf8"));
+  const isOld = process.versions.node.localeCompare(config.oldestNode, "en", { numeric: true }) < 0;
+  const needed = `Node.js ${engines.node.replace(">=", "")}, and cannot start below ${config.oldestNode}`;
+  return isOld ? `error: building Ciruela needs ${needed}, but ${process.execPath} is ${process.version}` : null;
 }
 
 const versionError = checkNodeVersion();

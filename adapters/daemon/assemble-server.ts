@@ -132,8 +132,7 @@ export type RunningServer = {
 };
 
 export type ServerOutcome =
-  | { readonly kind: "stopped" }
-  | { readonly kind: "failed"; readonly code: string; readonly detail: string };
+  { readonly kind: "stopped" } | { readonly kind: "failed"; readonly code: string; readonly detail: string };
 
 /** Starts the server. Rejects with the operating system's error if the address cannot be bound. */
 export async function serve(options: ServeOptions): Promise<RunningServer> {

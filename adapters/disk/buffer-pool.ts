@@ -20,7 +20,7 @@ export function createSharedBufferPool(memory: SharedArrayBuffer): SharedBufferP
   const inUse = new Uint8Array(Math.floor(memory.byteLength / SLOT_BYTES));
 
   function findFreeRange(count: number): number {
-    for (let from = 0; from + count <= inUse.length; ) {
+    for (let from = 0; from + count <= inUse.length;) {
       const next = inUse.subarray(from, from + count).lastIndexOf(1);
       if (next < 0) return from;
       from += next + 1;

@@ -56,7 +56,11 @@ export function createStreamServer(features: Features, ports: StreamServerPorts)
       send(stream, bytes, sent, asksIndex) {
         const { conn, prefix } = routeFrame(acceptor, stream);
         for (const frame of prefix) sockets.send(conn, frame);
-        const onSent = sent && ((): void => void (isClosedStream(acceptor, stream) || sent()));
+        const onSent =
+          sent &&
+          ((): void => {
+            if (!isClosedStream(acceptor, stream)) sent();
+          });
         sockets.send(conn, bytes, onSent, asksIndex);
       },
       close: (stream) => sockets.close(routeClose(acceptor, stream)),

@@ -294,7 +294,7 @@ export function mayImportPackage(from: string, name: string): boolean {
       if (name.startsWith("node:")) return /^sim\/(main\.ts|start\.ts|cli\/)/.test(from);
       if (/^(esbuild|hash-wasm|commander|vitest|rolldown\/.*)$/.test(name))
         return from.startsWith("sim/cli/");
-      return name === "fast-check" || name.startsWith("@noble/");
+      return name === "fast-check" || name.startsWith("pure-rand/") || name.startsWith("@noble/");
     default:
       return false;
   }

@@ -3,9 +3,9 @@
 # locales, without the JIT compiler, and with servers created in a different order. Prints each mismatch and exits with status 1.
 #
 # usage: test/simulation/determinism.sh [SEEDS [FEWER [FEWEST]]]     defaults: 1000 seeds per Node version, 100 per environment, 20 without JIT
-# JOBS sets the number of parallel processes. NODES="20 22 24" selects the Node versions, which npx downloads.
+# JOBS sets the number of parallel processes. NODES="26 24" selects the Node versions, which npx downloads.
 set -euo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 seeds=${1:-1000} fewer=${2:-100} fewest=${3:-20}
 jobs=${JOBS:-1}
 bad=0
@@ -26,7 +26,7 @@ compare() {
   fi
 }
 
-read -r -a nodes <<< "${NODES:-20 22 24}"
+read -r -a nodes <<< "${NODES:-26 24}"
 first=${nodes[0]}
 all=$(digest "$first" "$seeds")
 for node in "${nodes[@]}"; do

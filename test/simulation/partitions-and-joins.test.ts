@@ -1,5 +1,5 @@
 /** Lets fast-check explore network partitions combined with servers that join, on the real kernel. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { createFastCrypto } from "../../sim/cli/workers/fast-crypto.ts";
 import { kernelCast } from "../../sim/runner/protocols/kernel-protocol.ts";
@@ -20,7 +20,7 @@ test("no invariant is violated when servers join a partitioned cluster during up
     including: ["split", "join", "upload"],
   });
   let meaningful = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(scripts, (script) => {
       const downloaders = new Set<string>();
       const marked = (host: string, mark: string): unknown =>
@@ -30,7 +30,7 @@ test("no invariant is violated when servers join a partitioned cluster during up
       const isPartitioned = "split" in faults || "partial" in faults;
       if (isPartitioned && downloaders.has(`n${script.cluster.nodes + 1}`)) meaningful += 1;
     }),
-    { seed: 70, numRuns: RUNS, unbiased: true },
+    { seed: 70, numRuns: RUNS, plugins: [fc.unbiased()] },
   );
   // In most runs, a partition must take effect and the new server must receive an image.
   expect(meaningful).toBeGreaterThan(RUNS / 2);

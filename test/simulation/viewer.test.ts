@@ -1,5 +1,5 @@
 /** Tests the logic behind the simulator's run viewer and text diagrams, without a browser. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { kernelCast } from "../../sim/runner/protocols/kernel-protocol.ts";
 import { createFastCrypto } from "../../sim/cli/workers/fast-crypto.ts";
@@ -131,9 +131,9 @@ test("the NDJSON trace lists the same entries as the recording, and links each n
   expect(lines.at(-1)).toEqual({ type: "end", failure: null, digest });
 });
 
-test("applying the difference between two snapshots to the first yields the second", () => {
+test("applying the difference between two snapshots to the first yields the second", async () => {
   const change = fc.tuple(fc.nat(20), fc.constantFrom("a", "b", "c"), fc.option(fc.constantFrom("1", "2")));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(change), fc.nat(20), fc.nat(20), (all, one, other) => {
       const changes: readonly SnapshotChange[] = all.toSorted((a, b) => a[0] - b[0]);
       const [before, after] = [snapshotAt(changes, one), snapshotAt(changes, other)];
@@ -243,8 +243,8 @@ const row = fc.record({
 }) as fc.Arbitrary<DiagramRow>;
 
 describe("sequence diagram layout", () => {
-  test("labels never overlap or leave the drawing, for any width and set of lanes", () => {
-    fc.assert(
+  test("labels never overlap or leave the drawing, for any width and set of lanes", async () => {
+    await fc.assert(
       fc.property(
         fc.array(row, { maxLength: 30 }),
         fc.subarray(HOSTS, { minLength: 1 }),

@@ -27,13 +27,9 @@ const TRANSFORM_OPTIONS = {
 };
 const CACHE_VERSION = JSON.stringify([require("esbuild/package.json").version, TRANSFORM_OPTIONS]);
 
+const CONSTANTS_CODE = transpile(fileURLToPath(`${ROOT}sim/scenarios/script/kernel-constants.ts`));
 /** Lets simulator scripts override the kernel's constants, as the simulator's bundler does. */
-let instrumentConstants;
-
-export async function initialize() {
-  const code = await transpile(fileURLToPath(`${ROOT}sim/scenarios/script/kernel-constants.ts`));
-  ({ instrumentConstants } = await import(`data:text/javascript,${encodeURIComponent(code)}`));
-}
+const { instrumentConstants } = await import(`data:text/javascript,${encodeURIComponent(CONSTANTS_CODE)}`);
 
 /** Skips the default resolver where possible, because it makes several system calls for each import statement. */
 export function resolve(specifier, context, nextResolve) {
@@ -42,20 +38,20 @@ export function resolve(specifier, context, nextResolve) {
   return { url: new URL(specifier, context.parentURL).href, format: "module", shortCircuit: true };
 }
 
-export async function load(url, context, nextLoad) {
+export function load(url, context, nextLoad) {
   if (!url.startsWith("file:") || !url.endsWith(".ts")) return nextLoad(url, context);
-  const source = instrumentConstants(url.replace(ROOT, ""), await transpile(fileURLToPath(url)));
+  const source = instrumentConstants(url.replace(ROOT, ""), transpile(fileURLToPath(url)));
   return { format: "module", source, shortCircuit: true };
 }
 
-async function transpile(file) {
+function transpile(file) {
   const text = readFileSync(file, "utf8");
   const key = createHash("sha256").update(`${CACHE_VERSION}\0${text}`).digest("hex");
   const cached = join(CACHE_DIRECTORY, key);
   try {
     return readFileSync(cached, "utf8");
   } catch {
-    const { code } = await require("esbuild").transform(text, { ...TRANSFORM_OPTIONS, sourcefile: file });
+    const { code } = require("esbuild").transformSync(text, { ...TRANSFORM_OPTIONS, sourcefile: file });
     storeAtomically(cached, code);
     return code;
   }

@@ -60,7 +60,8 @@ export function readOptionValues<OwnOptions extends OptionSpecs>(
 
 /** Declares a boolean option. For a flag that starts with `--no-`, the value is true unless the flag is given. */
 export function flag(flags: string, description: string): OptionSpec<boolean> {
-  return { options: [new Option(flags, description)], absent: false };
+  const option = new Option(flags, description);
+  return { options: [option], absent: option.negate };
 }
 
 export function optional<Value = string>(

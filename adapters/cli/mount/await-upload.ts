@@ -30,7 +30,7 @@ export async function recordUploadArrival(
   const watcher = new ClusterWatcher(options);
   const connection = watcher.watch(path, {}, unmounted); // Keeps the connection open between the queries.
   try {
-    for (const deadline = performance.now() + POLL_TIMEOUT_MS; performance.now() < deadline; ) {
+    for (const deadline = performance.now() + POLL_TIMEOUT_MS; performance.now() < deadline;) {
       if (unmounted.aborted || !sent.hasAttempts(base)) return;
       // Ignore key errors here, because the next commit reports them.
       const image = (await watcher.query(path, unmounted).catch(() => null))?.report.version?.image;

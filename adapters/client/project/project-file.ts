@@ -76,8 +76,7 @@ export type Project = {
   readonly locate: OptionLocator;
 };
 export type ParsedProject =
-  | { readonly project: Project }
-  | { readonly project: null; readonly problems: readonly ConfigProblem[] };
+  { readonly project: Project } | { readonly project: null; readonly problems: readonly ConfigProblem[] };
 
 export function parseProjectFile(file: string, bytes: Uint8Array): ParsedProject {
   const { values, problems, report, positionOf } = readOptions(file, bytes, ALL_KEYS, "targets:");

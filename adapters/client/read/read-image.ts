@@ -166,7 +166,7 @@ export async function surveyWithRetry(
   options: SurveyOptions,
 ): Promise<readonly SurveyedServerAccess[]> {
   const startedAt = performance.now();
-  for (let pageMs = PAGE_TIMEOUT_MS, spentMs = 0; ; ) {
+  for (let pageMs = PAGE_TIMEOUT_MS, spentMs = 0; ;) {
     let hasTimedOut = false;
     const pages = { pageMs, onTimeout: () => (hasTimedOut = true) };
     const servers = await surveyCluster(

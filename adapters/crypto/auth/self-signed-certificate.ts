@@ -66,5 +66,5 @@ export async function generateCertificate(key: ClusterKey, wall = Date.now()): P
 }
 
 export function attachPrivateKey(chain: string, { privateKey }: ClusterKey): TlsCertificate {
-  return { chain, privateKey: privateKey.export({ type: "pkcs8", format: "pem" }).toString() };
+  return { chain, privateKey: privateKey.export({ type: "pkcs8", format: "pem" }) };
 }

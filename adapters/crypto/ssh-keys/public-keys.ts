@@ -222,7 +222,7 @@ function expiryIn(options: string): number | null | "bad_date" {
 /** Splits the options field. Names are converted to lower case, because sshd(8) ignores their case. */
 function optionsIn(text: string): readonly { readonly name: string; readonly value: string }[] {
   const options: { name: string; value: string }[] = [];
-  for (let start = 0; start < text.length; ) {
+  for (let start = 0; start < text.length;) {
     const end = endOfOption(text, start, ",");
     const [name = "", ...value] = text.slice(start, end).trim().split("=");
     options.push({ name: name.toLowerCase(), value: value.join("=") });

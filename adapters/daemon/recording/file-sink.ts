@@ -89,7 +89,7 @@ export function openRecordingFile(
       if (!isOpen) return;
       try {
         for (const bytes of [...waiting, END_OF_RECORDING]) {
-          for (let done = 0; done < bytes.length; ) {
+          for (let done = 0; done < bytes.length;) {
             const written = writeSync(fd, bytes, done, bytes.length - done, at);
             done += written;
             at += written;

@@ -57,7 +57,7 @@ export function writeRecording(
 }
 
 function writeAll(fd: number, bytes: Uint8Array): void {
-  for (let at = 0; at < bytes.length; ) at += writevSync(fd, [bytes.subarray(at)]);
+  for (let at = 0; at < bytes.length;) at += writevSync(fd, [bytes.subarray(at)]);
 }
 
 /** Deletes old recordings. Other files in the directory are left alone, since they may be the operator's notes. */

@@ -23,7 +23,7 @@ export function listSharedExtents({ handle, offset, length }: CallOf<"list_share
   const numberAt = (at: number): number => Number(map.readBigUInt64LE(at));
   const bounds: number[] = [];
   const end = offset + length;
-  for (let from = offset, mapped = EXTENTS_PER_CALL; from < end && mapped === EXTENTS_PER_CALL; ) {
+  for (let from = offset, mapped = EXTENTS_PER_CALL; from < end && mapped === EXTENTS_PER_CALL;) {
     map.writeBigUInt64LE(BigInt(from), MAP.start);
     map.writeBigUInt64LE(BigInt(end - from), MAP.length);
     map.writeUInt32LE(EXTENTS_PER_CALL, MAP.count);

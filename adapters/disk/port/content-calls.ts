@@ -105,7 +105,7 @@ export function readFully(fd: number, into: Uint8Array, length: number, offset: 
 }
 
 export function writeFully(fd: number, bytes: Uint8Array, offset: number): void {
-  for (let done = 0; done < bytes.length; ) {
+  for (let done = 0; done < bytes.length;) {
     done += fs.writeSync(fd, bytes, done, bytes.length - done, offset + done);
   }
 }

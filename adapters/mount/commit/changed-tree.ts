@@ -248,7 +248,7 @@ async function withFileHandle<T>(
 /** Reads a range of a data file. Data that was lost in a power failure reads as zeros, as it does through the mount. */
 async function readZeroPadded(handle: FileHandle, from: number, length: number): Promise<Uint8Array> {
   const bytes = new Uint8Array(length);
-  for (let end = 0; end < length; ) {
+  for (let end = 0; end < length;) {
     const { bytesRead } = await handle.read(bytes, end, length - end, from + end);
     if (bytesRead === 0) break;
     end += bytesRead;

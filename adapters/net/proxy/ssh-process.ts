@@ -34,7 +34,9 @@ process.once("exit", () => cleanups.forEach((cleanup) => cleanup()));
 /** Runs `cleanup` once: when the returned function is called, or when this process exits. */
 export function cleanUpByExit(cleanup: () => void): () => void {
   cleanups.add(cleanup);
-  return () => void (cleanups.delete(cleanup) && cleanup());
+  return () => {
+    if (cleanups.delete(cleanup)) cleanup();
+  };
 }
 
 export const asOptions = (settings: readonly string[]): string[] => settings.flatMap((each) => ["-o", each]);

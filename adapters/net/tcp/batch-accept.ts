@@ -34,7 +34,7 @@ export function acceptInBatches(
   function drainAcceptQueue(): void {
     const listener = descriptorOf(server);
     if (listener === null) return;
-    for (const end = performance.now() + BATCH_MS; performance.now() < end; ) {
+    for (const end = performance.now() + BATCH_MS; performance.now() < end;) {
       const next = accept(listener);
       if (next === null) return;
       const slot = limiter.acquire(unmapIPv4(next.host));

@@ -74,7 +74,7 @@ export async function issueServerCertificate(keys: readonly ClusterKey[]): Promi
   ]);
   return {
     chain: chain.join(""),
-    privateKey: server.privateKey.export({ type: "pkcs8", format: "pem" }).toString(),
+    privateKey: server.privateKey.export({ type: "pkcs8", format: "pem" }),
   };
 }
 

@@ -101,7 +101,7 @@ export function readKnownClusters(file: string | null): KnownClusters {
     has: (key) => all().some((line) => line.includes(key)),
     withSameCluster(keys) {
       const found = new Set(keys);
-      for (let before = -1; before < found.size; ) {
+      for (let before = -1; before < found.size;) {
         before = found.size;
         for (const line of all())
           if (line.some((key) => found.has(key))) for (const key of line) found.add(key);

@@ -29,7 +29,7 @@ class FrameScanner {
   remainingBytes = 0;
 
   scan(bytes: Uint8Array): void {
-    for (let at = 0; at < bytes.length; ) {
+    for (let at = 0; at < bytes.length;) {
       const skipped = Math.min(this.remainingBytes, bytes.length - at);
       this.remainingBytes -= skipped;
       at += skipped;

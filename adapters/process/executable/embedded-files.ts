@@ -17,7 +17,7 @@ export function pathOfAsset(name: string): string {
 
 /** Returns a view of the executable's read-only memory. Writing to it crashes the process. */
 export function readAsset(name: string): Buffer {
-  return Buffer.from(getRawAsset(name) as ArrayBuffer);
+  return Buffer.from(getRawAsset(name));
 }
 
 /** Returns a copy of an embedded file, or null if `file` is not one. */
@@ -38,10 +38,10 @@ export function mountEmbeddedFiles(): void {
   const { readFile } = promises;
   Object.assign(fs, {
     readFileSync: (file: fs.PathLike, options: ReadOptions) =>
-      readEmbedded(file, options) ?? readFileSync(file, options),
+      readEmbedded(file, options) ?? readFileSync(file, options as fs.ReadFileSyncOptions),
   });
   Object.assign(promises, {
     readFile: async (file: fs.PathLike, options: ReadOptions) =>
-      readEmbedded(file, options) ?? readFile(file, options),
+      readEmbedded(file, options) ?? readFile(file, options ?? null),
   });
 }

@@ -32,7 +32,7 @@ export function redirectConsole(target: ConsoleTarget): void {
 
 function writeBlocking(descriptor: number, data: string | Uint8Array): void {
   const bytes = typeof data === "string" ? Buffer.from(data) : data;
-  for (let written = 0; written < bytes.length; ) {
+  for (let written = 0; written < bytes.length;) {
     try {
       written += write(descriptor, bytes, written);
     } catch (error) {

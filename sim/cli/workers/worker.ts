@@ -140,7 +140,7 @@ async function searchWithFastCheck(
   cast: ProtocolUnderTest,
 ): Promise<Script> {
   const { findCounterexample } = await import("../../scenarios/fast-check/invariant-property.ts");
-  const found = findCounterexample(cast, {
+  const found = await findCounterexample(cast, {
     runs: search.runs,
     seed: search.drawnFrom,
     crypto,

@@ -151,7 +151,7 @@ function shutDownCleanly(disk: SimDisk): Pick<SweepExpectations, "ranUntil" | "m
 function* finalUploadRequests(disk: SimDisk, spec: FixtureUpload): DiskRequestSequence {
   const requests = uploadRequests(spec);
   let next = requests.next();
-  for (let written = 0; next.done !== true; ) {
+  for (let written = 0; next.done !== true;) {
     if (next.value.kind === "write_block") written += 1;
     if (written === spec.sealed.index.blockCount) break;
     next = requests.next(performDiskRequest(disk, next.value));

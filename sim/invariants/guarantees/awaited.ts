@@ -48,7 +48,9 @@ export function awaited(run: CheckedRun): Invariant {
   }
 
   return {
-    onFact: (fact) => void (fact.kind === "outcome_reported" && checkChange(fact)),
+    onFact: (fact) => {
+      if (fact.kind === "outcome_reported") checkChange(fact);
+    },
     onStep(host, { event }) {
       const peer = event.kind === "datagram" ? world.network.endpointAt(event.from)?.name : undefined;
       if (peer !== undefined) getOrCreate(firstSeenBy(host), peer, () => model.env.now());

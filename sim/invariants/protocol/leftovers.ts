@@ -214,7 +214,9 @@ export const noLeftovers: InvariantFactory = (run) => {
       }
       return null;
     },
-    onConverged: ([first]) => void (first && checkStatusPages(run, first)),
+    onConverged: ([first]) => {
+      if (first) checkStatusPages(run, first);
+    },
   };
 };
 

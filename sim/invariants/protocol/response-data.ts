@@ -66,7 +66,7 @@ function* rangesOf(blocks: readonly Uint8Array[], encoded: Uint8Array): Generato
   }
   for (let [at, unit] = [0, 0]; at + 1 < numbers.length; at += 2) {
     unit += numbers[at] ?? 0;
-    for (const end = unit + (numbers[at + 1] ?? 0); unit < end; ) {
+    for (const end = unit + (numbers[at + 1] ?? 0); unit < end;) {
       const first = unit % UNITS_PER_BLOCK;
       const count = Math.min(end - unit, UNITS_PER_BLOCK - first);
       const block = blocks[Math.floor(unit / UNITS_PER_BLOCK)] ?? new Uint8Array(0);

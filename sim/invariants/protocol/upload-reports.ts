@@ -178,7 +178,9 @@ export const consistentReports: InvariantFactory = ({ model, clients }) => {
   }
 
   return {
-    onFact: (fact) => void (fact.kind === "signed" && checkSignature(fact.signature)),
+    onFact: (fact) => {
+      if (fact.kind === "signed") checkSignature(fact.signature);
+    },
     onStep(host, { sent, effects }) {
       const client = clients.get(host.name);
       if (client === undefined) return;

@@ -19,8 +19,7 @@ export type WorkerRequest = {
 };
 
 type SearchMessage =
-  | { readonly kind: "tried"; readonly progress: SearchProgress }
-  | { readonly kind: "ended" };
+  { readonly kind: "tried"; readonly progress: SearchProgress } | { readonly kind: "ended" };
 export type WorkerMessage = BrowserRunMessage<Scene> | SearchMessage;
 
 /** Every event except `tried` ends its task. */

@@ -41,7 +41,7 @@ export function createBlockIdentifier({ lines }: Pick<Script, "lines">): BlockId
   return {
     of(bytes) {
       const blocks: Piece[] = [];
-      for (let at = 0; at < bytes.length; ) {
+      for (let at = 0; at < bytes.length;) {
         const known = longestPrefixBlock(bytes.subarray(at, at + BLOCK_BYTES));
         const block = known ?? { name: null, length: bytes.length - at };
         blocks.push(block);

@@ -117,7 +117,7 @@ export function shrinkScript(
   restoreDefaults("limits");
   for (const name of REMOVABLE_SETTINGS) removeSetting(name);
   // Repeat until nothing changes, because removing a server or simplifying a line can make other lines unnecessary.
-  for (let hasShrunk = true; hasShrunk; ) {
+  for (let hasShrunk = true; hasShrunk;) {
     while (removeChunks(1));
     const removedServer = removeServers();
     hasShrunk = simplifyLines() || removedServer;

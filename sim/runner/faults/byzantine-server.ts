@@ -145,7 +145,7 @@ function reverseListing(frame: Uint8Array): Uint8Array {
   if (!isListing || dirs < 0 || count < 2 || count > CBOR_INLINE_MAX) return frame;
   const copy = frame.slice();
   let at = frame.length;
-  for (let from = dirs + DIRS_KEY.length + 1; from < frame.length; ) {
+  for (let from = dirs + DIRS_KEY.length + 1; from < frame.length;) {
     const end = endOfItem(frame, endOfItem(frame, from));
     at -= end - from;
     copy.set(frame.subarray(from, end), at);

@@ -1,5 +1,5 @@
 /** The command sequences that `sequences` and `npm run deployments` run: all short ones, and longer ones at random. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import {
   BASIC_INCIDENTS,
   BASIC_OPERATIONS,
@@ -14,6 +14,7 @@ import {
 } from "../../model/commands/operations.ts";
 import type { ClusterConditions } from "../../model/commands/path-model.ts";
 import { SEQUENCE_KEEP_VERSIONS } from "../../model/commands/sequence-driver.ts";
+import { checkProperty, sampleUnbiased } from "./run-arbitraries.ts";
 
 export type CommandSequence = ClusterConditions & {
   readonly seed: number;
@@ -113,10 +114,9 @@ export function drawSequences(
   servers: number | null = null,
 ): readonly CommandSequence[] {
   const long = sequenceArbitrary.filter(({ operations }) => operations.length >= 4);
-  const parameters = { seed, numRuns: count, unbiased: true };
-  const sizes = fc.sample(fc.constantFrom(...DRAWN_SIZES), { ...parameters, seed: ~seed });
-  const incidents = fc.sample(incidentsArbitrary, { ...parameters, seed: seed + 1 });
-  return fc.sample(long, parameters).map((sequence, at) => {
+  const sizes = sampleUnbiased(fc.constantFrom(...DRAWN_SIZES), ~seed, count);
+  const incidents = sampleUnbiased(incidentsArbitrary, seed + 1, count);
+  return sampleUnbiased(long, seed, count).map((sequence, at) => {
     const size = servers ?? sizes[at] ?? SEQUENCE_SERVERS_MAX;
     const operations = sequence.operations.concat(at % 2 === 1 ? (incidents[at] ?? []) : []);
     return { ...sequence, operations, servers: size, hasServerDown: sequence.hasServerDown && size > 1 };
@@ -135,12 +135,12 @@ export async function shrinkSequence(
   });
   const select = (ofIncidents: boolean): CommandOperation[] =>
     sequence.operations.filter(({ command }) => isIncident(command) === ofIncidents);
-  const property = fc.asyncProperty(
+  const property = fc.property(
     sequenceArbitrary,
     incidentsArbitrary,
     async (start, incidents) => !(await fails(join(start, incidents))),
   );
-  const { counterexample } = await fc.check(property, {
+  const { counterexample } = await checkProperty(property, {
     seed: sequence.seed,
     numRuns: 1,
     examples: [[{ ...sequence, operations: select(false) }, select(true)]],

@@ -2,18 +2,19 @@
  * Exposes the simulator's invariants as a fast-check property: no generated script may violate any of them. The error
  * message of a counterexample contains the script, which `npm run sim -- replay` accepts unchanged.
  *
- *   fc.assert(scriptProperty(kernelCast), { numRuns: 100 });
- *   fc.assert(fc.property(arbitraryScript({ nodesMax: 3, linesMax: 6, lengthMs: 9_000 }), (script) => {
+ *   await fc.assert(scriptProperty(kernelCast), { numRuns: 100 });
+ *   await fc.assert(fc.property(arbitraryScript({ nodesMax: 3, linesMax: 6, lengthMs: 9_000 }), (script) => {
  *     assertInvariants(script, kernelCast);
  *   }));
  */
-import * as fc from "fast-check";
+import type * as fc from "fast-check";
 import { arbitraryScript, type ScriptBounds, withScriptPrinter } from "./script-arbitrary.ts";
 import { preservingProperty } from "./preserving-property.ts";
 import { createCrypto, type Crypto } from "../../world/determinism/cached-crypto.ts";
 import { type RunFailure, runScript } from "../../runner/run.ts";
 import { printScript, type Script } from "../script/script.ts";
 import type { ProtocolUnderTest } from "../../runner/protocols/protocol-interface.ts";
+import { checkProperty } from "./run-arbitraries.ts";
 
 export class InvariantViolationError extends Error {
   readonly script: Script;
@@ -45,7 +46,7 @@ export type PropertyOptions = {
 export function scriptProperty(
   cast: ProtocolUnderTest,
   { bounds, crypto = createCrypto(), adapt = (script) => script }: PropertyOptions = {},
-): fc.IProperty<[Script]> {
+): fc.Property<[Script]> {
   return preservingProperty(arbitraryScript(bounds).map(adapt).map(withScriptPrinter), (script) => {
     const { failure } = runScript(script, cast, { crypto, counted: true });
     return failure === null ? null : new InvariantViolationError(script, failure);
@@ -60,11 +61,11 @@ export type PropertySearchOptions = PropertyOptions & {
 };
 
 /** Returns the shrunk failing script with its failure, or null if every script passes. */
-export function findCounterexample(
+export async function findCounterexample(
   cast: ProtocolUnderTest,
   { runs, seed, ...more }: PropertySearchOptions,
-): InvariantViolationError | null {
-  const details = fc.check(scriptProperty(cast, more), { numRuns: runs, seed });
+): Promise<InvariantViolationError | null> {
+  const details = await checkProperty(scriptProperty(cast, more), { numRuns: runs, seed });
   if (!details.failed) return null;
   const { errorInstance } = details;
   if (errorInstance instanceof InvariantViolationError) return errorInstance;

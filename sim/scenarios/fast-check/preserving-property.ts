@@ -11,7 +11,7 @@ type Counterexample = { readonly script: Script; readonly failure: RunFailure };
 export function preservingProperty(
   scripts: fc.Arbitrary<Script>,
   check: (script: Script) => (Error & Counterexample) | null,
-): fc.IProperty<[Script]> {
+): fc.Property<[Script]> {
   let smallest: Counterexample | null = null;
   // Many of the candidates that fast-check tries while it shrinks yield the same script.
   const rejected = new Set<string>();

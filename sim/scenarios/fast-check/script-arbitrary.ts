@@ -21,6 +21,7 @@ import {
   type VerbKind,
 } from "./line-arbitrary.ts";
 import { CLUSTER_GRAMMAR } from "../script/cluster-grammar.ts";
+import { sampleUnbiased } from "./run-arbitraries.ts";
 
 export type ScriptBounds = {
   readonly nodesMin?: number;
@@ -145,11 +146,7 @@ export function drawScript(seed: number, nodeCount: number | null = null): Scrip
   const arbitrary = getOrCreate(arbitraries, nodeCount, () =>
     arbitraryScript({ ...DEFAULT_BOUNDS, ...size }),
   );
-  const [script] = fc.sample(arbitrary, {
-    seed,
-    numRuns: 1,
-    unbiased: true,
-  });
+  const [script] = sampleUnbiased(arbitrary, seed, 1);
   return { ...(script as Script), seed };
 }
 
@@ -159,7 +156,7 @@ let anyLine: fc.Arbitrary<LineTemplate> | undefined;
 export function withDrawnLine(script: Script, at: number, seed: number): Script {
   // A server that joins would need a name that no later line uses.
   anyLine ??= arbitraryLine(DRAWN_VERBS.filter((verb) => verb !== "join"));
-  const [template] = fc.sample(anyLine, { seed, numRuns: 1, unbiased: true });
+  const [template] = sampleUnbiased(anyLine, seed, 1);
   const past = { ...script, lines: script.lines.filter((line) => line.at <= at) };
   const { lines } = withLine(past, { at, template: template as LineTemplate });
   return { ...script, lines: [...lines, ...script.lines.filter((line) => line.at > at)] };

@@ -57,7 +57,9 @@ export function createSimHookRunner(environment: HookEnvironment): SimHookRunner
     systemctl(op, request, done) {
       assert(systemd !== undefined, "a server lists only installed units");
       const prng = draw();
-      const finish: typeof done = (result) => void (remove(op) && whenRunning(() => done(result)));
+      const finish: typeof done = (result) => {
+        if (remove(op)) whenRunning(() => done(result));
+      };
       running.set(op, done);
       changed();
       after(randomBelow(prng, SYSTEMCTL_MICROS_MAX), () => {

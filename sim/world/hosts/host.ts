@@ -278,7 +278,9 @@ export function createHost(spec: HostSpec, environment: HostEnvironment): Host {
   /** @param feedsDriver  false for the ports of the multiplexer */
   function createNetworkPorts(feedsDriver: boolean): NetworkPorts {
     const owner = incarnation;
-    const complete = (run: () => void): void => void (owner === incarnation && whenRunning(run, feedsDriver));
+    const complete = (run: () => void): void => {
+      if (owner === incarnation) whenRunning(run, feedsDriver);
+    };
     return {
       links: {
         dial(conn, address, tls) {

@@ -125,7 +125,10 @@ export function createSimSystemd(files: readonly UnitFile[], environment: System
 
   function setTimer(unit: Unit, micros: number | null, run: () => void): void {
     const timer = ++unit.timer;
-    if (micros !== null) timeline.after(micros, () => void (unit.timer === timer && run()));
+    if (micros !== null)
+      timeline.after(micros, () => {
+        if (unit.timer === timer) run();
+      });
   }
 
   function finishJob(unit: Unit, result: SystemctlResult): void {

@@ -40,7 +40,7 @@ export function fakeCompress(data: Uint8Array): Uint8Array | null {
       end += length;
     }
   }
-  for (let at = 0; at < data.length; ) {
+  for (let at = 0; at < data.length;) {
     const limit = Math.min(data.length - at, TOKEN_LENGTH_MAX);
     let run = 1;
     while (run < limit && data[at + run] === data[at]) run += 1;
@@ -66,7 +66,7 @@ export function fakeCompress(data: Uint8Array): Uint8Array | null {
 export function fakeDecompress(stream: Uint8Array, length: number): Uint8Array | null {
   const out = new Uint8Array(length);
   let end = 0;
-  for (let at = 0; at < stream.length; ) {
+  for (let at = 0; at < stream.length;) {
     const kind = stream[at];
     const count = (stream[at + 1] ?? 0) | ((stream[at + 2] ?? 0) << 8);
     const from = at + HEADER_BYTES;

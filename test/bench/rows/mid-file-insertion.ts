@@ -152,7 +152,7 @@ function copyWithInsertion(from: string, directory: string, bytes: number): stri
   const target = openSync(join(directory, "large"), "w");
   const part = new Uint8Array(PART_BYTES);
   const middle = Math.floor(bytes / 2);
-  for (let at = 0; at < bytes; ) {
+  for (let at = 0; at < bytes;) {
     const end = at < middle ? middle : bytes;
     const length = readSync(source, part, 0, Math.min(PART_BYTES, end - at), at);
     writeSync(target, part, 0, length);

@@ -14,9 +14,7 @@ import { join } from "node:path";
 
 export type FileEntry = { readonly kind: "file"; readonly bytes: Buffer; readonly isExecutable: boolean };
 export type Entry =
-  | FileEntry
-  | { readonly kind: "link"; readonly target: string }
-  | { readonly kind: "directory" };
+  FileEntry | { readonly kind: "link"; readonly target: string } | { readonly kind: "directory" };
 
 /** Entries by relative path. The parent of every entry is in the tree too. */
 export type Tree = ReadonlyMap<string, Entry>;

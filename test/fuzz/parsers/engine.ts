@@ -216,7 +216,7 @@ export function shrink(target: FuzzTarget, finding: FuzzFinding, milliseconds: n
   const until = performance.now() + milliseconds;
   let best = finding;
   for (let chunkBytes = best.input.length >> 1; chunkBytes > 0; chunkBytes >>= 1) {
-    for (let at = 0; at + chunkBytes <= best.input.length; ) {
+    for (let at = 0; at + chunkBytes <= best.input.length;) {
       if (performance.now() > until) return best;
       const input = new Uint8Array([...best.input.subarray(0, at), ...best.input.subarray(at + chunkBytes)]);
       const again = checkInput(target, input);

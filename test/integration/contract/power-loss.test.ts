@@ -1,5 +1,5 @@
 /** Tests what the simulated disk preserves and loses in a power cut, under both of its crash models. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import {
   type FileName,
@@ -67,11 +67,11 @@ function contentOf(disk: SimDisk): string | null {
 const choices = fc.array(fc.nat(1000), { maxLength: 40 });
 
 describe.each(["weak", "ordered"] as const)("power cut in the %s crash model", (model) => {
-  test("a power cut during durableReplace leaves the old or the new content, and one after it leaves the new content", () => {
+  test("a power cut during durableReplace leaves the old or the new content, and one after it leaves the new content", async () => {
     const oldContent = "old".repeat(3000);
     const newContent = "young".repeat(2500);
     const seen = new Set<string>();
-    fc.assert(
+    await fc.assert(
       fc.property(fc.nat(12), choices, (cut, picks) => {
         const disk = newDisk(model);
         runRoutine(disk, replace(oldContent));
@@ -86,9 +86,9 @@ describe.each(["weak", "ordered"] as const)("power cut in the %s crash model", (
     expect([...seen].toSorted()).toEqual(["false you", "true old", "true you"]);
   });
 
-  test("a power cut can corrupt the content of a file that was not synced", () => {
+  test("a power cut can corrupt the content of a file that was not synced", async () => {
     let torn = 0;
-    fc.assert(
+    await fc.assert(
       fc.property(choices, (picks) => {
         const disk = newDisk(model);
         runRoutine(
@@ -108,9 +108,9 @@ describe.each(["weak", "ordered"] as const)("power cut in the %s crash model", (
     expect(torn).toBeGreaterThan(10);
   });
 
-  test("a power cut can lose a new directory entry unless its directory was synced", () => {
+  test("a power cut can lose a new directory entry unless its directory was synced", async () => {
     const lost = { without: 0, with: 0 };
-    fc.assert(
+    await fc.assert(
       fc.property(choices, fc.constantFrom("without" as const, "with" as const), (picks, sync) => {
         const disk = newDisk(model);
         runRoutine(
@@ -129,9 +129,9 @@ describe.each(["weak", "ordered"] as const)("power cut in the %s crash model", (
     expect(lost.with).toBe(0);
   });
 
-  test("a power cut never leaves an exchange of two names half done", () => {
+  test("a power cut never leaves an exchange of two names half done", async () => {
     const seen = new Set<string>();
-    fc.assert(
+    await fc.assert(
       fc.property(choices, (picks) => {
         const disk = newDisk(model);
         runRoutine(

@@ -7,7 +7,7 @@
 import { existsSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { afterAll, expect, test } from "vitest";
 import { createFileSystem } from "../../../adapters/disk/port/file-system.ts";
 import type { FileName, FileSystem, Handle, RootName } from "../../../kernel/storage/io/syscall-types.ts";
@@ -78,6 +78,6 @@ test.each(directories)(
         }
       },
     );
-    fc.assert(property, RUNS === undefined ? { seed: 1, numRuns: 150 } : { numRuns: Number(RUNS) });
+    await fc.assert(property, RUNS === undefined ? { seed: 1, numRuns: 150 } : { numRuns: Number(RUNS) });
   },
 );

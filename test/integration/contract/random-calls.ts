@@ -3,7 +3,7 @@
  * Handles and names come from small sets so that calls interact: names already exist, directories are not empty, and
  * open files get renamed.
  */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import {
   type FileName,
   type FileStat,

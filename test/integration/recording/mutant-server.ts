@@ -20,7 +20,7 @@ export async function buildMutantServer(directory: string, name: string): Promis
     bundle: true,
     format: "cjs",
     platform: "node",
-    target: "node20.19",
+    target: "node26",
     supported: { "dynamic-import": false },
     tsconfigRaw: "{}",
     entryPoints: [join(ROOT, "adapters/daemon/main.ts")],

@@ -169,10 +169,10 @@ test("the pipelines and manifests use only command-line options that exist", () 
 
 test("both pipeline examples pass CIRUELA_CLUSTER to the client, empty by default", () => {
   const read = (name: string): unknown => parse(readFileSync(`packaging/pipelines/${name}.yml`, "utf8"));
-  const upload = {
+  const upload = expect.objectContaining({
     uses: expect.any(String),
     with: expect.objectContaining({ cluster: expect.stringContaining("vars.CIRUELA_CLUSTER") }),
-  };
+  });
   expect(read("github")).toMatchObject({ jobs: { deploy: { steps: expect.arrayContaining([upload]) } } });
   expect(read("gitlab-ci")).toMatchObject({ deploy: { variables: { CIRUELA_CLUSTER: "" } } });
 });

@@ -7,7 +7,7 @@ function runAs(version: string, code: string): SpawnSyncReturns<string> {
   return spawnSync(process.execPath, ["--eval", disguise + code], { encoding: "utf8" });
 }
 
-const REFUSAL = expect.stringContaining("needs Node.js 20.19 or later");
+const REFUSAL = expect.stringContaining("needs Node.js 26, and cannot start below 20.19");
 
 test.each([
   ["cli", "18.20.4"],

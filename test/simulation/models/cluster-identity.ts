@@ -228,7 +228,7 @@ export function runHistory(seed, scenario, bug = null) {
     },
   }[scenario];
 
-  for (let action = 0; action < ACTIONS || steps.length > 0; ) {
+  for (let action = 0; action < ACTIONS || steps.length > 0;) {
     if (steps.length > 0 && (action >= ACTIONS || randomBelow(prng, 100) >= 10)) {
       steps.splice(randomBelow(prng, steps.length), 1)[0]();
       continue;

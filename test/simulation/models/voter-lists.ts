@@ -71,7 +71,7 @@ export function runHistory(seed, policy, bug = null) {
     Object.assign(server, { tombstone: has, base: FIRST, reserved: 0 });
   }
 
-  for (let action = 0; action < 120 || steps.length > 0; ) {
+  for (let action = 0; action < 120 || steps.length > 0;) {
     if (steps.length > 0 && (action >= 120 || randomBelow(prng, 100) >= 6)) {
       steps.splice(randomBelow(prng, steps.length), 1)[0]();
       continue;

@@ -1,5 +1,5 @@
 /** Tests the script runner and the invariants against a toy protocol, both correct and with deliberate bugs. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { filterForProtocol } from "../../../sim/runner/protocols/script-filter.ts";
 import { arbitraryScript } from "../../../sim/scenarios/fast-check/script-arbitrary.ts";
@@ -72,8 +72,8 @@ describe("a correct toy protocol", () => {
     expect(digests.size).toBe(12);
   });
 
-  test("a correct toy protocol violates no invariant in random scripts from fast-check", () => {
-    fc.assert(
+  test("a correct toy protocol violates no invariant in random scripts from fast-check", async () => {
+    await fc.assert(
       fc.property(arbitraryScript(), (drawn) => {
         const script = suited(
           filterForProtocol(drawn, toyCast("none"), { uploads: true, disk: true, end: true }),

@@ -1,5 +1,5 @@
 /** Property tests that run the real kernel in scenarios which fast-check generates, and shrinks on failure. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { afterAll, describe, expect, test } from "vitest";
 import { arbitraryScript } from "../../../sim/scenarios/fast-check/script-arbitrary.ts";
 import { kernelCast } from "../../../sim/runner/protocols/kernel-protocol.ts";
@@ -51,14 +51,14 @@ describe("kernel invariants", () => {
     (seed, servers) => void runAndCheck(benchmarkScript(seed, servers, 25)),
   );
 
-  test("the simulator finds no invariant violation in the kernel for random scripts from fast-check", () => {
-    fc.assert(
+  test("the simulator finds no invariant violation in the kernel for random scripts from fast-check", async () => {
+    await fc.assert(
       fc.property(arbitraryScript(), (script) => void runAndCheck(script)),
-      { seed: 1, numRuns: 16, unbiased: true },
+      { seed: 1, numRuns: 16, plugins: [fc.unbiased()] },
     );
   });
 
-  test("the simulator finds no invariant violation when the power is cut during a commit", () => {
+  test("the simulator finds no invariant violation when the power is cut during a commit", async () => {
     const scenario = fc.record({
       disk,
       cut: fc.integer({ min: 20_000, max: 250_000 }),
@@ -66,7 +66,7 @@ describe("kernel invariants", () => {
       how: disk,
       again: fc.boolean(),
     });
-    fc.assert(
+    await fc.assert(
       fc.property(scenario, ({ disk, cut, slow, how, again }) => {
         const at = 4_000_000 + cut; // In microseconds.
         const script = scriptOf({ nodes: 2, levels: 1, append: false, disk }, [

@@ -2,7 +2,7 @@
  * Tests the simulator's performance measurements: link bandwidth, the theoretical minimum distribution time, and the
  * fast swarm model.
  */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { createHistogram } from "../../../sim/experiments/performance/histogram.ts";
 import {
@@ -56,9 +56,9 @@ describe("bandwidth of a host's network link", () => {
     expect(queueReceive(down, up, queueTransmit(up, 0, 100) + DELAY, 100)).toBe(800 + DELAY);
   });
 
-  test("data never arrives before it was sent, or faster than the link's bandwidth allows", () => {
+  test("data never arrives before it was sent, or faster than the link's bandwidth allows", async () => {
     const sends = fc.array(fc.record({ gap: fc.nat(2_000), bytes: fc.integer({ min: 1, max: 999 }) }));
-    fc.assert(
+    await fc.assert(
       fc.property(sends, fc.integer({ min: 1, max: 20 }), fc.integer({ min: 1, max: 20 }), (all, a, b) => {
         const [up, down] = [lane(a), lane(b)];
         let [now, last, total] = [0, 0, 0];
@@ -112,10 +112,10 @@ describe("lower bound on the distribution time", () => {
     expect(minReplicationSeconds({ blocks: 5, client: Infinity, servers: free })).toBe(0);
   });
 
-  test("the computed minimum distribution time never exceeds the time to upload to each server in turn", () => {
+  test("the computed minimum distribution time never exceeds the time to upload to each server in turn", async () => {
     const up = fc.integer({ min: 1, max: 50 });
     const servers = fc.array(fc.record({ up, down: up }), { minLength: 1, maxLength: 20 });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.integer({ min: 1, max: 100 }), up, servers, (blocks, client, some) => {
         const lowerBound = minReplicationSeconds({ blocks, client, servers: some });
         const sequential = some.reduce((sum, { down }) => sum + blocks / Math.min(client, down), 0);

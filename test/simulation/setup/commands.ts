@@ -133,7 +133,10 @@ function disturb(world: World, verb: string, name: string): void {
 function perform(world: World, [first = "", ...words]: readonly string[]): void {
   world.now++;
   if (first === "heal") return startAllHosts(world);
-  if (first === "release") return void world.release++;
+  if (first === "release") {
+    world.release++;
+    return;
+  }
   if (["down", "stop", "wipe"].includes(first)) return disturb(world, first, words[0]!);
   if (first === JOB) {
     world.checkouts = {

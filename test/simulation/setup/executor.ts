@@ -92,7 +92,7 @@ function discover(
     state: run.hosts.get(name)!,
   });
   const names = new Set([...named, ...(directory?.servers.map(({ address }) => address) ?? [])]);
-  for (let count = -1; count < names.size; ) {
+  for (let count = -1; count < names.size;) {
     count = names.size;
     const machines = [...names].filter((name) => !down.includes(name)).map(machineOf);
     const ours = selectOurs(machines, directory?.fingerprints ?? []);
@@ -192,7 +192,7 @@ export function runSetup(environment: Environment, { args, version, response, ki
     origin: "",
   } as const;
   let founding: SetupState["founding"] = null;
-  for (let count = 0; run.steps.length < STEPS_MAX; ) {
+  for (let count = 0; run.steps.length < STEPS_MAX;) {
     const target = run.directory && {
       name: "production",
       file: "ciruela.yaml",

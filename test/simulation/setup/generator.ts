@@ -1,5 +1,5 @@
 /** Generates the scenarios of `commands.ts`. Whole workflows keep a cluster moving, and single commands disturb them. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { HOSTS, KEY_FILES, KEYS } from "./files.ts";
 
 type Text = fc.Arbitrary<string>;

@@ -3,11 +3,12 @@
  *
  * The seed is fixed by default. Set SETUP_RUNS=20000 to try new scenarios, and SETUP_SEED to repeat them.
  */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { runScenario } from "./commands.ts";
 import { anyScenario } from "./generator.ts";
 import { explain, shrink } from "./shrink.ts";
+import { checkProperty } from "../../../sim/scenarios/fast-check/run-arbitraries.ts";
 
 const { SETUP_RUNS, SETUP_SEED } = process.env;
 const RUNS = Number(SETUP_RUNS ?? 200);
@@ -33,13 +34,13 @@ const SITUATIONS = [
 
 test(`setup keeps its guarantees in ${RUNS} scenarios of seed ${SEED}`, {
   timeout: RUNS * TIMEOUT_PER_RUN_MS,
-}, () => {
+}, async () => {
   const counts = new Map<string, number>();
   const property = fc.property(anyScenario, (scenario) => runScenario(scenario, counts));
-  const { counterexample } = fc.check(property, {
+  const { counterexample } = await checkProperty(property, {
     numRuns: RUNS,
     seed: SEED,
-    unbiased: true,
+    plugins: [fc.unbiased()],
     endOnFailure: true,
   });
   if (counterexample !== null) expect.fail(explain(shrink(counterexample[0])));

@@ -37,7 +37,7 @@ export function shrink(scenario: string): string {
   const titleOf = (each: string): string | undefined => failureOf(each)?.split(":")[0];
   const title = titleOf(scenario);
   let smallest = scenario;
-  for (let at = 0, candidates = reductionsOf(smallest); at < candidates.length; )
+  for (let at = 0, candidates = reductionsOf(smallest); at < candidates.length;)
     if (titleOf(candidates[at]!) === title) candidates = reductionsOf((smallest = candidates[at]!));
     else at++;
   return smallest === scenario ? scenario : shrink(smallest);

@@ -319,7 +319,7 @@ export const COMMANDS: Readonly<Record<string, Command>> = {
   wait({ scene }, { words: [time], options }) {
     const { step, until } = applyOptions({ step: 1_000, until: null }, options);
     const ms = amountOf(time);
-    for (scene.waitedMs = 0; scene.waitedMs < ms && !scene.hasAttempts(until); ) {
+    for (scene.waitedMs = 0; scene.waitedMs < ms && !scene.hasAttempts(until);) {
       const next = Math.min(step, ms - scene.waitedMs);
       scene.waitedMs += next;
       scene.rig.wait(next);

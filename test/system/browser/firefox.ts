@@ -52,7 +52,9 @@ export async function launchFirefox(profile: string): Promise<FirefoxDriver> {
     await sendCommand("WebDriver:NewSession", { acceptInsecureCerts: false });
     const run = (script: string) => sendCommand("WebDriver:ExecuteScript", { script, args: [] });
     return {
-      goto: async (url) => void (await sendCommand("WebDriver:Navigate", { url })),
+      goto: async (url) => {
+        await sendCommand("WebDriver:Navigate", { url });
+      },
       run,
       async click(body) {
         const [id] = Object.values((await run(body)) as Record<string, string>);

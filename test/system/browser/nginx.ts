@@ -58,7 +58,9 @@ async function startNginx(
      }`,
   );
   const nginx = spawnProcess(["nginx", "-p", directory, "-c", "nginx.conf", "-e", "stderr"]);
-  onTestFinished(async () => void (await nginx.stop("SIGKILL")));
+  onTestFinished(async () => {
+    await nginx.stop("SIGKILL");
+  });
   await until("nginx listens", async () => {
     if (nginx.end() !== null) throw new Error(`nginx is not running (apt-get install nginx): ${nginx.log()}`);
     return (await fetch(`http://${listen}/`, { method: "HEAD" }).catch(() => null)) !== null;

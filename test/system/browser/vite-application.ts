@@ -63,7 +63,7 @@ function sourcesOf(number: number): Readonly<Record<string, string>> {
       import * as generators from "fast-check";
       import * as yaml from "yaml";
       window.libraries = { generators, yaml }; // Prevents tree shaking.
-      const orders = generators.sample(generators.record({ quantity: generators.nat(9) }), 3);
+      const orders = await generators.sample(generators.record({ quantity: generators.nat(9) }), 3);
       document.querySelector("pre").textContent = yaml.stringify(orders);
       document.querySelector("h1").textContent = "release ${number}";
       document.querySelector("button").onclick = async () => {

@@ -203,7 +203,7 @@ test("reports the thread states of a process that ignores SIGTERM instead of wai
   try {
     await until("the process is running", () => running.log() !== "");
     expect(await stopWithTimeout(running, "SIGTERM", 100)).toMatch(
-      /^still running 100 ms after SIGTERM: (node|MainThread) S in \S+, /,
+      /^still running 100 ms after SIGTERM: node-MainThread S in \S+, /,
     );
   } finally {
     expect(await stopWithTimeout(running, "SIGKILL", 60_000)).toBe(null);

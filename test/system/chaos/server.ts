@@ -120,7 +120,10 @@ export class ChaosServer {
     this.#mib = this.mebibytes;
     this.#stopRequested = true;
     const threadStates = await stopWithTimeout(running, signal, STOP_TIMEOUT_MS);
-    if (threadStates === null) return void (await running.ended);
+    if (threadStates === null) {
+      await running.ended;
+      return;
+    }
     const message = `server ${this.number} ${threadStates}; ${lastLineOf(running)}`;
     if (signal === "SIGKILL") throw new Error(message);
     this.#callbacks.onStopTimeout(message);

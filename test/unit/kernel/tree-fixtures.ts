@@ -1,5 +1,5 @@
 /** Fixtures for index tests: trees as plain objects, conversion to and from indexes, and a fast-check generator. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import {
   addDirectory,
   addFile,

@@ -1,10 +1,10 @@
 /** Checks how the playground stores a script in an address. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { decodeAddress, encodeAddress } from "../../../sim/playground/address.ts";
 
-test("any text survives a round trip through a URL", () => {
-  fc.assert(
+test("any text survives a round trip through a URL", async () => {
+  await fc.assert(
     fc.property(
       fc.string({ unit: fc.constantFrom(...Array.from('a +%#&=<"\n\tü€'), "\u{1f600}") }),
       (rest) => {

@@ -187,7 +187,7 @@ function* parseTree({
   id: own,
   content,
 }: GitObject): Iterable<{ name: string; id: string; type: EntryType }> {
-  for (let start = 0; start < content.length; ) {
+  for (let start = 0; start < content.length;) {
     const [space, end] = [content.indexOf(0x20, start), content.indexOf(0, start)];
     if (end < 0) return;
     const type = TYPE_BY_MODE[content.toString("latin1", start, space)];

@@ -47,7 +47,7 @@ export async function awaitSafeRemoval(options: RemovalOptions, reporter: Report
   }));
   const removals: Removals = new Map();
   const printed = new Set<string>();
-  for (let progress: RemovalProgress = { named, baseline: null }; ; ) {
+  for (let progress: RemovalProgress = { named, baseline: null }; ;) {
     const entryPoints = [...options.entryPoints, ...progress.named.flatMap(({ addresses }) => addresses)];
     const survey = { entryPoints, access, deadlineMs: SURVEY_TIMEOUT_MS };
     const { servers, up } = await examineCluster(null, survey, false);

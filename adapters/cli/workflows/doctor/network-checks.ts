@@ -161,7 +161,7 @@ type Protocol = "TCP" | "UDP";
 /** Blames the server that is part of the most broken links, and repeats with the links that remain. */
 function blameServers(broken: readonly BrokenLink[], protocol: Protocol): readonly Finding[] {
   const findings: Finding[] = [];
-  for (let links = broken; links.length > 0; ) {
+  for (let links = broken; links.length > 0;) {
     const ends = links.flatMap(({ receiver, sender }) => [receiver, sender]);
     const all = [...new Set(ends)].toSorted((a, b) => a.name.localeCompare(b.name, "en", { numeric: true }));
     const [first] = all;

@@ -49,8 +49,7 @@ export type InitPlan = {
 };
 
 export type PlanResult =
-  | ({ readonly ok: true } & InitPlan)
-  | { readonly ok: false; readonly problems: readonly ConfigProblem[] };
+  ({ readonly ok: true } & InitPlan) | { readonly ok: false; readonly problems: readonly ConfigProblem[] };
 
 /** The existing configuration, and the plan so far. */
 type Planner = {

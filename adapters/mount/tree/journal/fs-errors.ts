@@ -23,6 +23,6 @@ export function shrinkQuietly(file: number, size: number): void {
 /** Writes all bytes, continuing after short writes. If the disk fills up, it throws after a partial write. */
 export function writeAll(file: number, offset: number, bytes: Uint8Array): void {
   syscall(() => {
-    for (let at = 0; at < bytes.length; ) at += writeSync(file, bytes, at, bytes.length - at, offset + at);
+    for (let at = 0; at < bytes.length;) at += writeSync(file, bytes, at, bytes.length - at, offset + at);
   });
 }

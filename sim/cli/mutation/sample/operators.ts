@@ -10,12 +10,7 @@
 import type { ESTree } from "rolldown/utils";
 
 export type Operator =
-  | "negate"
-  | "comparison"
-  | "arithmetic"
-  | "drop-clause"
-  | "drop-statement"
-  | "early-return";
+  "negate" | "comparison" | "arithmetic" | "drop-clause" | "drop-statement" | "early-return";
 
 export type Mutation = {
   readonly operator: Operator;

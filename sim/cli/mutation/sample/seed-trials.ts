@@ -117,7 +117,7 @@ export async function judgeBySeeds(
   try {
     for (let round = 0; round < SOLO_RUNS; round++) await runRound(ids.flatMap((id) => plan([id], 1)));
     const groups = (): number[][] => [ids.filter((id) => !hiding.has(id)), ...[...hiding].map((id) => [id])];
-    for (let trials; (trials = groups().flatMap((each) => plan(each, TRIALS_PER_ROUND))).length > 0; )
+    for (let trials; (trials = groups().flatMap((each) => plan(each, TRIALS_PER_ROUND))).length > 0;)
       await runRound(trials);
   } finally {
     progress.end();

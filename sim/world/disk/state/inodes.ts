@@ -16,9 +16,7 @@ const CRASH_STATES_MAX = 8; // Number of past states of a file that one crash ca
 export type RandomBelow = (bound: number) => number;
 
 export type TreeEntry =
-  | { readonly kind: "directory" }
-  | FileEntry
-  | { readonly kind: "link"; readonly target: ByteString };
+  { readonly kind: "directory" } | FileEntry | { readonly kind: "link"; readonly target: ByteString };
 
 class FileEntry {
   readonly kind = "file";

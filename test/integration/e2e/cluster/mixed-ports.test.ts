@@ -12,7 +12,9 @@ import { writeFileTree, parseJsonResult, ClusterRig } from "../../../support/rig
 test("an upload waits for a server that listens on a different port", async () => {
   await build();
   const [rig, other] = [await ClusterRig.create("127.0.201"), await ClusterRig.create("127.0.202")];
-  onTestFinished(async () => void (await Promise.all([rig.close(), other.close()])));
+  onTestFinished(async () => {
+    await Promise.all([rig.close(), other.close()]);
+  });
   expect(other.port).not.toBe(rig.port);
   const servers = [
     [rig, 1],

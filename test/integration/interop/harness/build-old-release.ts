@@ -28,8 +28,7 @@ const run = promisify(execFile);
 
 /** The result of a build: the directory that contains the executables, or the reason why it is unavailable. */
 export type ReleaseBuild =
-  | { readonly ok: true; readonly programs: string }
-  | { readonly ok: false; readonly why: string };
+  { readonly ok: true; readonly programs: string } | { readonly ok: false; readonly why: string };
 
 let firstReleaseBuild: Promise<ReleaseBuild> | undefined;
 

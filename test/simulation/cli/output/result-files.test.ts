@@ -2,8 +2,9 @@
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
+import { sampleUnbiased } from "../../../../sim/scenarios/fast-check/run-arbitraries.ts";
 import { describeHunt } from "../../../../sim/cli/output/hunt-summary.ts";
 import { formatFaultPhaseTable } from "../../../../sim/cli/commands/hunt.ts";
 import type { SeedResult } from "../../../../sim/cli/output/seed-result.ts";
@@ -18,7 +19,7 @@ import { FAULT_PHASE_CELLS, FAULT_NAMES } from "../../../../sim/scenarios/script
 const count = fc.integer({ min: 1, max: 9 });
 /** Generates an arbitrary result that depends only on the seed, as the result of a real run does. */
 function resultOf(seed: number): SeedResult {
-  const [result] = fc.sample(
+  const [result] = sampleUnbiased(
     fc.record<SeedResult>({
       name: fc.constant(`seed ${seed}`),
       trouble: fc.option(fc.constantFrom("acked_lost: n1", "two runs differed"), { nil: null }),
@@ -34,7 +35,8 @@ function resultOf(seed: number): SeedResult {
       faults: fc.dictionary(fc.constantFrom(...FAULT_NAMES), count, { maxKeys: 3 }),
       cells: fc.dictionary(fc.constantFrom(...FAULT_PHASE_CELLS), count, { maxKeys: 3 }),
     }),
-    { numRuns: 1, seed },
+    seed,
+    1,
   );
   if (result === undefined) throw new Error("the sample must contain one result");
   return result;
@@ -44,8 +46,8 @@ const shard = fc
   .array(fc.integer({ min: 1, max: 40 }), { maxLength: 12 })
   .map((seeds) => seeds.map(resultOf));
 
-test("merging shard results is commutative, associative and idempotent", () => {
-  fc.assert(
+test("merging shard results is commutative, associative and idempotent", async () => {
+  await fc.assert(
     fc.property(shard, shard, shard, (a, b, c) => {
       const all = mergeResults([...a, ...b, ...c]);
       expect(mergeResults([...mergeResults([...a, ...b]), ...c])).toEqual(all);

@@ -1,5 +1,5 @@
 /** Compares the simulator's fast cryptography backend with the portable one. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { createFastCrypto } from "../../../../sim/cli/workers/fast-crypto.ts";
 import { PORTABLE_PRIMITIVES } from "../../../../sim/world/determinism/cached-crypto.ts";
@@ -7,7 +7,7 @@ import { PORTABLE_PRIMITIVES } from "../../../../sim/world/determinism/cached-cr
 test("the fast hash and signature functions give the same results as the portable implementation", async () => {
   const fast = await createFastCrypto();
   const secret = fc.uint8Array({ minLength: 32, maxLength: 32 });
-  fc.assert(
+  await fc.assert(
     fc.property(secret, fc.uint8Array({ maxLength: 300 }), fc.nat(511), (seed, bytes, bit) => {
       expect(fast.blake2b(bytes)).toEqual(PORTABLE_PRIMITIVES.blake2b(bytes));
       expect(fast.sha512(bytes)).toEqual(PORTABLE_PRIMITIVES.sha512(bytes));

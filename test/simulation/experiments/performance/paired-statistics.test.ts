@@ -1,5 +1,5 @@
 /** Tests the statistics for comparing paired runs of two variants. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { comparePairs } from "../../../../sim/experiments/performance/paired-statistics.ts";
 
@@ -27,9 +27,9 @@ test.each([
   expect(comparePairs(pairs).chance).toBeCloseTo(chance, 9);
 });
 
-test("swapping the variants negates the difference, and the p-value stays between 0 and 1 for up to 1,000 pairs", () => {
+test("swapping the variants negates the difference, and the p-value stays between 0 and 1 for up to 1,000 pairs", async () => {
   const value = fc.integer({ min: -50, max: 50 });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(fc.tuple(value, value), { minLength: 2, maxLength: 1_000 }), (pairs) => {
       const forward = comparePairs(pairs);
       const swapped = comparePairs(pairs.map(([a, b]) => [b, a]));

@@ -1,5 +1,5 @@
 /** Tests the shrinker, which reduces a failing script to a minimal one. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { arbitraryScript } from "../../../../sim/scenarios/fast-check/script-arbitrary.ts";
 import {
@@ -19,6 +19,7 @@ import { castOf } from "../../../../sim/runner/protocols/active-protocol.ts";
 import { playedOf } from "../../../../sim/runner/protocols/custom-protocol.ts";
 import type { RunFailure } from "../../../../sim/runner/run.ts";
 import { createCrypto } from "../../../../sim/world/determinism/cached-crypto.ts";
+import { checkProperty } from "../../../../sim/scenarios/fast-check/run-arbitraries.ts";
 
 function scriptOf(text: string): Script {
   const parsed = parseScript(text);
@@ -32,9 +33,9 @@ function failureAt(host: string, detail: string): RunFailure {
 
 const crashes = ({ lines }: Script): number => lines.filter(({ verb }) => verb.kind === "crash").length;
 
-test("the shrunk script still fails and contains only the lines needed to fail", () => {
+test("the shrunk script still fails and contains only the lines needed to fail", async () => {
   let shrunk = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(
       arbitraryScript({ nodesMax: 4, linesMax: 12, lengthMs: 12_000, including: ["crash", "crash"] }),
       (script) => {
@@ -146,7 +147,7 @@ upload c1 /site/n4 #1 canary=n5/n2,n3,n9 to n1`);
   );
 });
 
-test("fast-check shrinks to the smallest script with the same violation, and a later search finds another", () => {
+test("fast-check shrinks to the smallest script with the same violation, and a later search finds another", async () => {
   let threshold = 10;
   const scripts = fc.noBias(fc.nat(1_000_000)).map((seed) => scriptOf(`seed ${seed}`));
   const property = preservingProperty(
@@ -154,10 +155,10 @@ test("fast-check shrinks to the smallest script with the same violation, and a l
     (script) =>
       new InvariantViolationError(script, failureAt(script.seed < threshold ? "n1" : "n2", "too early")),
   );
-  const shrunkSeed = (): number | undefined => fc.check(property, { seed: 1 }).counterexample?.[0].seed;
-  expect(shrunkSeed()).toBe(10);
+  const shrunkSeed = async () => (await checkProperty(property, { seed: 1 })).counterexample?.[0].seed;
+  expect(await shrunkSeed()).toBe(10);
   threshold = Infinity;
-  expect(shrunkSeed()).toBe(0);
+  expect(await shrunkSeed()).toBe(0);
 });
 
 test("a failed expectation is not reduced to a script without its cause", () => {

@@ -1,5 +1,5 @@
 /** Tests that a failing fast-check property yields a script that reproduces the failure. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import {
   findCounterexample,
@@ -17,9 +17,9 @@ const BOUNDS = {
   verbs: ["upload", "cut", "heal", "crash", "join"],
 } as const;
 
-test("a counterexample's message contains a script that reproduces the same failure", () => {
+test("a counterexample's message contains a script that reproduces the same failure", async () => {
   const cast = toyCast("no_gossip");
-  const found = findCounterexample(cast, { runs: 100, seed: 1, bounds: BOUNDS, adapt: suited });
+  const found = await findCounterexample(cast, { runs: 100, seed: 1, bounds: BOUNDS, adapt: suited });
   if (found === null) throw new Error("the bug was not found");
   expect(found.failure.code).toBe("not_converged");
   const parsed = parseScript(found.message.slice(found.message.indexOf("\n\n")));
@@ -27,13 +27,13 @@ test("a counterexample's message contains a script that reproduces the same fail
   expect(parsed.script).toEqual(found.script);
   expect(runScript(parsed.script, cast).failure?.code).toBe(found.failure.code);
   // The error that fast-check itself throws must also contain the script.
-  expect(() =>
+  await expect(
     fc.assert(scriptProperty(cast, { bounds: BOUNDS, adapt: suited }), { numRuns: 100, seed: 1 }),
-  ).toThrow(`Counterexample: [\n${printScript(found.script)}]`);
+  ).rejects.toThrow(`Counterexample: [\n${printScript(found.script)}]`);
 });
 
-test("finds no counterexample for a correct protocol", () => {
+test("finds no counterexample for a correct protocol", async () => {
   expect(
-    findCounterexample(toyCast("none"), { runs: 20, seed: 1, bounds: BOUNDS, adapt: suited }),
+    await findCounterexample(toyCast("none"), { runs: 20, seed: 1, bounds: BOUNDS, adapt: suited }),
   ).toBeNull();
 });

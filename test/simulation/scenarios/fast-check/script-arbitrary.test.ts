@@ -1,5 +1,5 @@
 /** Tests that the scripts of fast-check cover the whole script language, and refer to hosts that exist. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { FIELD_HOSTS, FIELD_RANGES } from "../../../../sim/scenarios/fast-check/line-arbitrary.ts";
 import { arbitraryScript } from "../../../../sim/scenarios/fast-check/script-arbitrary.ts";
@@ -8,11 +8,12 @@ import { generateScript } from "../../../../sim/scenarios/generators/generate-sc
 import { actionOfVerb, hasAction, printVerb, VERBS } from "../../../../sim/scenarios/script/script.ts";
 import type { Syntax } from "../../../../sim/scenarios/script/syntax.ts";
 import { CLUSTER_GRAMMAR } from "../../../../sim/scenarios/script/cluster-grammar.ts";
+import { checkProperty } from "../../../../sim/scenarios/fast-check/run-arbitraries.ts";
 
 const GRAMMARS = Object.entries({ ...VERBS, cluster: CLUSTER_GRAMMAR }).filter(
   ([verb]) => verb !== "commands" && verb !== "sync",
 );
-const scripts = fc.sample(arbitraryScript(), { seed: 1, numRuns: 2_000, unbiased: true });
+const scripts = await fc.sample(arbitraryScript(), { seed: 1, numRuns: 2_000, plugins: [fc.unbiased()] });
 
 function fieldsOf(syntax: Syntax): readonly string[] {
   if (typeof syntax === "string") return [];
@@ -40,12 +41,16 @@ test("generates every verb and every option that the parser accepts", () => {
   expect(wanted.filter((each) => !seen.has(each))).toEqual([]);
 });
 
-test("shrinks a script with a partition and a join to those two lines and the first upload", () => {
+test("shrinks a script with a partition and a join to those two lines and the first upload", async () => {
   const property = fc.property(
     arbitraryScript(),
     (script) => !(hasAction(script, "split") && hasAction(script, "join")),
   );
-  const { counterexample, numShrinks } = fc.check(property, { seed: 1, numRuns: 2_000, unbiased: true });
+  const { counterexample, numShrinks } = await checkProperty(property, {
+    seed: 1,
+    numRuns: 2_000,
+    plugins: [fc.unbiased()],
+  });
   const kinds = counterexample?.[0].lines.map(({ verb }) => actionOfVerb(verb).kind);
   expect(numShrinks).toBeGreaterThan(0);
   expect(kinds?.toSorted()).toEqual(["join", "split", "upload"]);

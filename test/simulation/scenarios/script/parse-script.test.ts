@@ -1,5 +1,5 @@
 /** Tests parsing and printing of simulator scripts. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { arbitraryScript } from "../../../../sim/scenarios/fast-check/script-arbitrary.ts";
 import { generateScript } from "../../../../sim/scenarios/generators/generate-scenario.ts";
@@ -100,8 +100,8 @@ test("the `cluster` line of a simulator script can override a kernel limit such 
   expect(parseScript("cluster 2 gossipFan=2")).toMatchObject({ ok: false, line: 1 });
 });
 
-test("printing and then parsing a script returns the same script", () => {
-  fc.assert(
+test("printing and then parsing a script returns the same script", async () => {
+  await fc.assert(
     fc.property(arbitraryScript(), (script) => {
       expect(parseScript(printScript(script))).toEqual({ ok: true, script });
     }),
@@ -113,7 +113,7 @@ test("printing and then parsing a script returns the same script", () => {
   }
 });
 
-test("the parser never throws on random words, and any script that it accepts round-trips", () => {
+test("the parser never throws on random words, and any script that it accepts round-trips", async () => {
   const word = fc.constantFrom(
     "at",
     "1s",
@@ -128,7 +128,7 @@ test("the parser never throws on random words, and any script that it accepts ro
     "to",
     "upload",
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(fc.array(word).map((words) => words.join(" "))), (lines) => {
       const parsed = parseScript(lines.join("\n"));
       if (parsed.ok) expect(parseScript(printScript(parsed.script))).toEqual(parsed);

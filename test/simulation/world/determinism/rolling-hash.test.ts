@@ -1,5 +1,5 @@
 /** Tests the hash from which the digest of a simulated run is computed. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { createRollingHash } from "../../../../sim/world/determinism/rolling-hash.ts";
 
@@ -51,8 +51,8 @@ test("values that differ in type, content, order or nesting have different diges
   expect(digestOf([1], 2)).not.toBe(digestOf([1, 2]));
 });
 
-test("every byte of a long array affects the digest, and its memory alignment does not", () => {
-  fc.assert(
+test("every byte of a long array affects the digest, and its memory alignment does not", async () => {
+  await fc.assert(
     fc.property(
       fc.oneof(fc.integer({ min: 60, max: 70 }), fc.integer({ min: 2_000, max: 2_100 })),
       fc.nat(3),

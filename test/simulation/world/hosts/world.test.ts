@@ -1,5 +1,5 @@
 /** Tests the simulated world (event queue, datagrams, disks and clocks) with toy state machines. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import type { Effect } from "../../../../kernel/boundary/effect.ts";
 import type { MonoMs } from "../../../../kernel/core/model/ids.ts";
@@ -23,8 +23,8 @@ import {
   createToyMachine,
 } from "../../support/toy-machines.ts";
 
-test("the event heap pops in time order, and in insertion order for equal times", () => {
-  fc.assert(
+test("the event heap pops in time order, and in insertion order for equal times", async () => {
+  await fc.assert(
     fc.property(fc.array(fc.nat(9)), (times) => {
       const heap = createEventHeap();
       const out: [number, number][] = [];
@@ -286,8 +286,8 @@ const counter = (responses: string[]) => () =>
   );
 
 describe("disks and clocks", () => {
-  test("every acknowledged write survives a crash, along with at most one unacknowledged write", () => {
-    fc.assert(
+  test("every acknowledged write survives a crash, along with at most one unacknowledged write", async () => {
+    await fc.assert(
       fc.property(
         fc.nat(),
         fc.integer({ min: 1_000, max: 400_000 }),

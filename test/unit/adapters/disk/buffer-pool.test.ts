@@ -1,5 +1,5 @@
 /** Tests the slot allocator for the buffer that storage threads share. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import {
   viewOfAllocation,
@@ -10,9 +10,9 @@ import {
 
 const SLOTS = 8;
 
-test("the shared buffer pool never returns overlapping allocations, and recovers its full capacity when all are freed", () => {
+test("the shared buffer pool never returns overlapping allocations, and recovers its full capacity when all are freed", async () => {
   const steps = fc.array(fc.record({ length: fc.nat(4 * SLOT_BYTES), frees: fc.nat(3) }), { maxLength: 60 });
-  fc.assert(
+  await fc.assert(
     fc.property(steps, (all) => {
       const memory = new SharedArrayBuffer(SLOTS * SLOT_BYTES);
       const pool = createSharedBufferPool(memory);

@@ -46,7 +46,7 @@ export function* programOf(request, context) {
       yield { call: "checkpoint" };
       return { ok: false, code: "missing", detail: String(threadId) };
     case "recover": {
-      for (const end = performance.now() + 300; performance.now() < end; ) yield { call: "checkpoint" };
+      for (const end = performance.now() + 300; performance.now() < end;) yield { call: "checkpoint" };
       if (context.locked) return { ok: false, code: "locked", detail: "another server" };
       const transfer = Object.fromEntries(
         ["fetched", "reused", "linked", "served"].map((name) => [name, { bytes: 0, blocks: 0 }]),

@@ -2,7 +2,7 @@
  * Tests that gossip rotates through all base directories, so that a peer that missed a change eventually sees every
  * digest.
  */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { DEFAULT_LIMITS } from "../../../../kernel/boundary/config.ts";
 import type { Effect } from "../../../../kernel/boundary/effect.ts";
@@ -54,7 +54,7 @@ function gossipedWithin(rounds: number, paths: readonly VPath[]): ReadonlySet<VP
 
 const pathOfLength = (length: number, at: number) => `/${String(at).padStart(length, "n")}` as VPath;
 
-test("gossips each of n base directories within n rounds, whatever the lengths of their paths", () => {
+test("gossips each of n base directories within n rounds, whatever the lengths of their paths", async () => {
   const lengths = fc.array(
     fc.oneof(fc.integer({ min: 5, max: 60 }), fc.integer({ min: 5, max: VPATH_LENGTH_MAX - 1 })),
     {
@@ -62,7 +62,7 @@ test("gossips each of n base directories within n rounds, whatever the lengths o
       maxLength: 50,
     },
   );
-  fc.assert(
+  await fc.assert(
     fc.property(lengths, (all) => {
       const paths = all.map(pathOfLength);
       expect([...gossipedWithin(paths.length, paths)].toSorted()).toEqual(paths.toSorted());

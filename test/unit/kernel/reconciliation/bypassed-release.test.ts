@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { findBypass } from "../../../../kernel/reconciliation/bypassed-release.ts";
 import { addRecord, createRecordLog } from "../../../../kernel/reconciliation/record-log.ts";
@@ -61,13 +61,13 @@ test("reads only the new entries of the log after a further change", () => {
   expect(findBypass(log, PATH, versionOf("A1"), versionOf("G7")).kind).toBe("none");
 });
 
-test("gives the results of a fresh log, in whichever order records and queries arrive", () => {
+test("gives the results of a fresh log, in whichever order records and queries arrive", async () => {
   const history = "A1 B2 C3<A1 D4<B2 E5<C3 F6 G7<E5 H8<G7 I9<F6".split(" ");
   const orders = fc.shuffledSubarray(history, { minLength: 3 });
   const queries = fc.array(fc.tuple(fc.constantFrom(...history), fc.constantFrom(...history)), {
     minLength: 5,
   });
-  fc.assert(
+  await fc.assert(
     fc.property(orders, queries, (order, pairs) => {
       const log = createRecordLog();
       order.forEach((text, at) => {

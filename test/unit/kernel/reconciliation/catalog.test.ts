@@ -2,7 +2,7 @@
  * Tests the in-memory catalog: the life cycle of pending and committed versions, its size limits, and its agreement
  * with a simple reference model.
  */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import {
   abortPendingUpload,
@@ -137,7 +137,7 @@ function referenceListing(entries: ReadonlyMap<string, CatalogEntry>, base: stri
     .toSorted((a, b) => compareBytes(utf8Encode(a[0]), utf8Encode(b[0])));
 }
 
-test("the catalog's listings and counters match a reference model after any sequence of operations", () => {
+test("the catalog's listings and counters match a reference model after any sequence of operations", async () => {
   const paths = ["/k/a", "/k/b", "/k/é", "/k/\u{1f600}", "/k/\uffee", "/k/d/a", "/m/a"];
   const steps = fc.array(
     fc.tuple(
@@ -148,7 +148,7 @@ test("the catalog's listings and counters match a reference model after any sequ
     { maxLength: 40, size: "max" },
   );
   let commits = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(steps, (all) => {
       const catalog = createCatalog();
       const model = new Map<string, CatalogEntry>();

@@ -1,5 +1,5 @@
 /** Tests the timestamps of commands that are dated at their start. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import {
   finalTimestampOf,
@@ -7,7 +7,7 @@ import {
   rollbackTimestampOf,
 } from "../../../../kernel/reconciliation/version-role.ts";
 
-test("no step of one command looks like the cancellation or the final signature of another", () => {
+test("no step of one command looks like the cancellation or the final signature of another", async () => {
   const time = fc.integer({ min: 1_000, max: 1_020 });
   const step = fc.record({ startedAt: time, newest: time, role: fc.constantFrom("assets", "deploy") });
   const property = fc.property(step, step, (one, other) => {
@@ -17,5 +17,5 @@ test("no step of one command looks like the cancellation or the final signature 
     expect(rival).not.toBe(rollbackTimestampOf({ timestamp }));
     if (one.role === "deploy") expect(rival).not.toBe(finalTimestampOf({ timestamp }));
   });
-  fc.assert(property, { seed: 1, numRuns: 300 });
+  await fc.assert(property, { seed: 1, numRuns: 300 });
 });

@@ -2,7 +2,7 @@
  * Tests `compareListings`, which decides for each entry of a peer's listing whether to download it, keep ours or notify
  * the peer.
  */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import {
   type CatalogEntry,
@@ -167,9 +167,9 @@ const versionArbitrary = fc
   )
   .map(([timestamp, image, seeds]) => version(timestamp, image, ...seeds.toSorted((a, b) => a - b)));
 
-test("`compareListings` selects for verification only those of the peer's signatures that would change our version", () => {
+test("`compareListings` selects for verification only those of the peer's signatures that would change our version", async () => {
   let mergeCount = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(versionArbitrary, versionArbitrary, (ours, theirs) => {
       const [decision] = decide(committed(ours), theirs);
       if (decision?.kind !== "keep") return;
@@ -193,8 +193,8 @@ function applyDecision(ours: Version, theirs: Version): Version {
   return mergeVersions(ours, { ...theirs, signatures: decision.newSignatures });
 }
 
-test("two servers agree on a version after exchanging listings once, and a second exchange changes nothing", () => {
-  fc.assert(
+test("two servers agree on a version after exchanging listings once, and a second exchange changes nothing", async () => {
+  await fc.assert(
     fc.property(versionArbitrary, versionArbitrary, (a, b) => {
       const left = applyDecision(a, b);
       const right = applyDecision(b, a);

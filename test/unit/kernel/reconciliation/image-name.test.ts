@@ -3,7 +3,7 @@
  * 0.6.12.
  */
 import { readFileSync } from "node:fs";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { parseImageId, parseVPath, type VPath } from "../../../../kernel/core/model/ids.ts";
 import { checkImageName, IMAGE_NAME_BYTES_MAX } from "../../../../kernel/reconciliation/image-name.ts";
@@ -62,7 +62,7 @@ test.each([
   expect(checkImageName(parseVPath(path) as VPath)).toMatchObject({ ok: false, code });
 });
 
-test("derives distinct file names of legal length from any two valid image names", () => {
+test("derives distinct file names of legal length from any two valid image names", async () => {
   const names = fc.oneof(
     fc.string({
       minLength: 1,
@@ -72,7 +72,7 @@ test("derives distinct file names of legal length from any two valid image names
     fc.constant("x".repeat(IMAGE_NAME_BYTES_MAX)),
   );
   let allowed = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(names, names, (one, other) => {
       for (const name of [one, other]) {
         const path = parseVPath(`/a/${name}`);

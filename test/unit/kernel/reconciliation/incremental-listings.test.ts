@@ -1,5 +1,5 @@
 /** Compares incrementally updated listings and partial listings with listings that are built from scratch. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import {
   commitPendingUpload,
@@ -39,9 +39,9 @@ const changeArbitrary = fc.record({
   count: fc.integer({ min: 1, max: 3 }),
 });
 
-test("an incrementally updated listing has the same bytes as 0.6.12 would encode, even when its CBOR length header grows", () => {
+test("an incrementally updated listing has the same bytes as 0.6.12 would encode, even when its CBOR length header grows", async () => {
   const rounds = fc.array(fc.array(changeArbitrary, { maxLength: 3 }), { minLength: 5, maxLength: 20 });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.constantFrom(1, 22, 254), rounds, (entries, all) => {
       const catalog = catalogOf(entries);
       let before = "";

@@ -2,7 +2,7 @@
  * Tests that a server can encode, and a peer can decode, the listing of any base directory that the catalog accepts.
  */
 import { problemMessages } from "../../../support/problems.ts";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import {
   createCatalog,
@@ -115,7 +115,7 @@ test("rejects an upload that would make the listing too large, but accepts a rep
   expect(rig.pending.map(({ request }) => request.kind)).toContain("put_promise");
 });
 
-test("the fast listing decoder agrees with the generic CBOR decoder, even when a byte is corrupted", () => {
+test("the fast listing decoder agrees with the generic CBOR decoder, even when a byte is corrupted", async () => {
   const states = fc.record({
     image: fc.nat(255).map(imageOf),
     signatures: fc.array(
@@ -127,7 +127,7 @@ test("the fast listing decoder agrees with the generic CBOR decoder, even when a
   const listings = fc.uniqueArray(fc.tuple(names, states), { maxLength: 4, selector: ([name]) => name });
   const changes = fc.option(fc.tuple(fc.nat(), fc.nat(255)));
   const seen = new Set<boolean>();
-  fc.assert(
+  await fc.assert(
     fc.property(listings, changes, (listing, change) => {
       const frame = encodeFrame(listingResponse(listing));
       if (change !== null) frame[1 + (change[0] % (frame.length - 1))] = change[1];

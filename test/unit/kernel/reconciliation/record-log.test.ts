@@ -1,5 +1,5 @@
 /** Tests the encoding of records, and the laws of the log that anti-entropy relies on. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import type { ImageId, VPath } from "../../../../kernel/core/model/ids.ts";
 import { RECORD_BYTES_MAX, type SignedRecord } from "../../../../kernel/core/model/record.ts";
@@ -26,13 +26,13 @@ test("keeps the signed bytes of a record with an unknown kind and field", () => 
   expect(Buffer.from(encodeBucket([record!])).includes(Buffer.from(payload))).toBe(true);
 });
 
-test("a bucket has the same encoding as the records of a message", () => {
+test("a bucket has the same encoding as the records of a message", async () => {
   const record = fc.record({
     payload: fc.uint8Array({ maxLength: 300, size: "max" }),
     key: fc.constantFrom("cd".repeat(32), "ef".repeat(32)),
     signature: fc.uint8Array({ minLength: 64, maxLength: 64 }),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(record, { maxLength: 30, size: "max" }), (records) => {
       expect(encodeBucket(records)).toEqual(encodeCbor(SIGNED_PAYLOADS.encode(records)));
     }),
@@ -48,7 +48,7 @@ test.each([
   expect(decodeStatement(payloadOf(fields))).toBeNull();
 });
 
-test("a log depends only on the records that it still has, in whatever order they came and went", () => {
+test("a log depends only on the records that it still has, in whatever order they came and went", async () => {
   const lines = fc.uniqueArray(
     fc.tuple(fc.constantFrom("a", "b"), fc.integer({ min: 0, max: 600 }), fc.boolean()),
     { selector: String },
@@ -73,7 +73,7 @@ test("a log depends only on the records that it still has, in whatever order the
     removals: new Map(Array.from(removals, ([path, each]) => [path, each.length])),
     buckets: new Map(Array.from(buckets, ([number, each]) => [number, each.digest])),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(lines, fc.integer({ min: 2, max: 4 }), (items, divisor) => {
       const records = items.map(([name, time, deletes], nth) => {
         const payload = recordPayload({

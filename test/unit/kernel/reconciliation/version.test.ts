@@ -1,5 +1,5 @@
 /** Tests the ordering and merging of versions, on which the convergence of servers depends. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import type { ImageId } from "../../../../kernel/core/model/ids.ts";
 import {
@@ -25,9 +25,9 @@ const versions: fc.Arbitrary<Version> = fc
     signatures: seeds.map((seed) => new Uint8Array(64).fill(seed)).toSorted(compareBytes),
   }));
 
-test("merging versions is commutative, associative, idempotent and monotonic", () => {
+test("merging versions is commutative, associative, idempotent and monotonic", async () => {
   let ties = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(versions, versions, versions, (a, b, c) => {
       if (compareVersions(a, b) === 0) ties += 1;
       expect(mergeVersions(a, b)).toEqual(mergeVersions(b, a));
@@ -72,8 +72,8 @@ test("derives a version from the newest signatures, regardless of their order", 
   expect(versionOf({ image, signatures: [] })).toBeNull();
 });
 
-test("round-trips a version through its signed state", () => {
-  fc.assert(
+test("round-trips a version through its signed state", async () => {
+  await fc.assert(
     fc.property(versions, (one) => {
       expect(versionOf(stateOf(one))).toEqual(one);
     }),

@@ -2,7 +2,7 @@
  * Tests flow control for responses: per-connection windows, shared byte pools, fair queueing and the detection of stuck
  * connections.
  */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import type { ConnId, MonoMs } from "../../../../kernel/core/model/ids.ts";
 import { BLOCK_BYTES } from "../../../../kernel/core/index/packed.ts";
@@ -118,13 +118,13 @@ test("flow control does not report a connection as stuck while a slow link could
   expect(stuckConnections(credit, at(1_000_000 + UNSENT_MS_MAX))).toEqual([1]);
 });
 
-test("the credit in use always equals the bytes of responses being read or unsent, and no request waits while credit is available", () => {
+test("the credit in use always equals the bytes of responses being read or unsent, and no request waits while credit is available", async () => {
   const step = fc.record({
     what: fc.constantFrom("ask", "give", "short", "sent", "end"),
     conn: fc.integer({ min: 1, max: 4 }),
     bytes: fc.integer({ min: TRACKED_FRAME_BYTES_MIN, max: 20 * 1024 * 1024 }),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 200 }), (steps) => {
       const credit: FlowControl<ConnId> = createFlowControl();
       for (const { what: action, conn: number, bytes } of steps) {

@@ -1,5 +1,5 @@
 /** Tests the bandwidth limiter, both in isolation and as a server's upload and download rate limits. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { DEFAULT_SETTINGS, type ServerSettings } from "../../../../kernel/boundary/config.ts";
 import type { ConnId, MonoMs } from "../../../../kernel/core/model/ids.ts";
@@ -40,12 +40,12 @@ function setRateLimits(rig: Rig, settings: Partial<ServerSettings>): void {
   rig.feed({ kind: "config_changed", directories, settings: { ...DEFAULT_SETTINGS, ...settings } });
 }
 
-test("the rate limiter passes at most its rate plus one burst and one message per second, and delays no message longer than necessary", () => {
+test("the rate limiter passes at most its rate plus one burst and one message per second, and delays no message longer than necessary", async () => {
   const messages = fc.array(fc.record({ bytes: fc.integer({ min: 1, max: 300_000 }), ms: fc.nat(40) }), {
     minLength: 1,
     maxLength: 60,
   });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.integer({ min: 1_000, max: 100_000_000 }), messages, (rate, all) => {
       const limiter = createRateLimiter();
       const ends: { at: number; bytes: number }[] = [];

@@ -50,7 +50,7 @@ function traceChange(variant: Variant, failingStep = -1): readonly string[] {
   }
 
   const requests = uploadRequestsOf(world, { sealed, stage: "s2", mode: "replace" });
-  for (let next = requests.next(); next.done !== true; ) {
+  for (let next = requests.next(); next.done !== true;) {
     let result;
     for (const request of expand(next.value)) {
       result = runDiskRequest(traced, request);

@@ -37,7 +37,7 @@ function replaceAndRestart(perform: (world: StorageWorld, request: DiskRequest) 
   attempt({ kind: "digest_files", root, tree, from: 0, to: tree.entryCount });
   const sources = [{ path: place.path, image: old.index.image }];
   const requests = uploadRequestsOf(world, { sealed, stage: "s2", mode: "replace", sources });
-  for (let next = requests.next(); next.done !== true; ) {
+  for (let next = requests.next(); next.done !== true;) {
     const result = attempt(next.value);
     if (!result.ok) break;
     next = requests.next(result);

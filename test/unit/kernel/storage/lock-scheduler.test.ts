@@ -1,5 +1,5 @@
 /** Tests the ordering and the per-path locking of disk requests. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import type { BlockHash, ImageId, OpId, UnixMs, VPath } from "../../../../kernel/core/model/ids.ts";
 import type { RootName } from "../../../../kernel/storage/io/syscall-types.ts";
@@ -114,11 +114,11 @@ test("the disk request scheduler rejects a new request when its queue is full", 
   expect(enqueueRequest(state, STORAGE_QUEUE_MAX as OpId, read("/a/x"))).toBe(false);
 });
 
-test("every disk request runs exactly once and a commit never overlaps another request for its path, in any completion order", () => {
+test("every disk request runs exactly once and a commit never overlaps another request for its path, in any completion order", async () => {
   const request = fc.tuple(fc.constantFrom("/a/x", "/a/y"), fc.constantFrom(read, write, commit));
   let exclusiveRuns = 0;
-  fc.assert(
-    fc.property(fc.array(request, { maxLength: 20 }), fc.infiniteStream(fc.nat()), (requests, choices) => {
+  await fc.assert(
+    fc.property(fc.array(request, { maxLength: 20 }), fc.iterator(fc.nat()), (requests, choices) => {
       const state = queued(...requests.map(([path, make]) => make(path)));
       const running = new Map<number, string>();
       const done: number[] = [];

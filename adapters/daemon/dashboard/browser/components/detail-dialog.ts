@@ -28,8 +28,7 @@ const NAMES_MAX = 100;
 const CHANGES_MAX = 50;
 
 type DetailSubject =
-  | { readonly kind: "server"; readonly address: string }
-  | { readonly kind: "path"; readonly path: string };
+  { readonly kind: "server"; readonly address: string } | { readonly kind: "path"; readonly path: string };
 
 export type DetailDialog = {
   readonly element: HTMLDialogElement;

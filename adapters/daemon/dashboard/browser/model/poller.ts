@@ -129,7 +129,7 @@ export function startPolling(
   async function loadSource(source: DataSource, syncState: SourceSyncState): Promise<void> {
     const { address, lastChange } = source;
     let after = "";
-    for (let count = 0; count < PATHS_MAX; ) {
+    for (let count = 0; count < PATHS_MAX;) {
       const request = source.address === "" && after === "" ? firstPaths : null;
       if (request !== null) firstPaths = null;
       const found = parsePaths(

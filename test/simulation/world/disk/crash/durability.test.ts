@@ -2,7 +2,7 @@
  * Tests the durability labels that the simulated disk reports for its files. No power cut may change an entry that is
  * labelled durable.
  */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import {
   type FileName,
@@ -99,9 +99,9 @@ const operations = fc.array(
   },
 );
 
-test("entries that the simulated disk reports as durable survive every power cut", () => {
+test("entries that the simulated disk reports as durable survive every power cut", async () => {
   const counts = new Map<string, number>();
-  fc.assert(
+  await fc.assert(
     fc.property(operations, fc.array(fc.nat(1000), { maxLength: 60 }), (todo, choices) => {
       const disk = newDisk();
       for (const operation of todo) {

@@ -1,5 +1,5 @@
 /** Tests the chunked, deduplicated byte storage that the simulator uses for files and messages. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { equalBytes } from "../../../../../kernel/core/base/text.ts";
 import { encodeFrame } from "../../../../../kernel/core/wire/messages/frame-codec.ts";
@@ -31,8 +31,8 @@ const change = fc.oneof(
   fc.record({ kind: fc.constant("flip" as const), bit: boundaryOffset.map((at) => at * 8 + 3) }),
 );
 
-test("chunked file content behaves like a flat byte array under writes, resizes and bit flips", () => {
-  fc.assert(
+test("chunked file content behaves like a flat byte array under writes, resizes and bit flips", async () => {
+  await fc.assert(
     fc.property(fc.array(change, { maxLength: 12 }), boundaryOffset, boundaryOffset, (changes, from, to) => {
       let bytes = EMPTY_FILE_BYTES;
       let model = new Uint8Array(0);
@@ -70,8 +70,8 @@ test("chunked file content behaves like a flat byte array under writes, resizes 
   );
 });
 
-test("equalBytesFast detects any differing byte, at any memory alignment", () => {
-  fc.assert(
+test("equalBytesFast detects any differing byte, at any memory alignment", async () => {
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 200 }), fc.nat(3), fc.nat(199), (bytes, shift, at) => {
       const moved = new Uint8Array(bytes.length + shift);
       moved.set(bytes, shift);

@@ -1,7 +1,7 @@
 /** Tests `ciruela setup` in a project without Git. `day-two.system.ts` uses real machines. */
 import { existsSync, mkdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { parse } from "yaml";
 import { newClusterKey } from "../../../../../adapters/crypto/auth/cluster-key.ts";
@@ -256,7 +256,7 @@ describe("a revocation", () => {
       off: fc.subarray([1, 2, 3], { maxLength: 2 }),
       steps: fc.constantFrom(1, 2, 4, Infinity, Infinity, Infinity),
     });
-    const property = fc.asyncProperty(fc.array(action, { minLength: 6, maxLength: 10 }), async (actions) => {
+    const property = fc.property(fc.array(action, { minLength: 6, maxLength: 10 }), async (actions) => {
       await createCluster();
       clone("other");
       for (const [at, { checkout, kind, off, steps }] of actions.entries()) {

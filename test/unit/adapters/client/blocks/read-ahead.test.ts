@@ -1,5 +1,5 @@
 /** Tests the read-ahead heuristic, which prefetches a lot for sequential reads and little for random ones. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { createReadAhead } from "../../../../../adapters/client/blocks/read-ahead.ts";
 
@@ -35,8 +35,8 @@ test("prefetches the following files after several consecutive small files are r
   expect(fetched).toBeGreaterThan(150);
 });
 
-test("read-ahead fetches at most 40 percent extra blocks when whole files are read in random order", () => {
-  fc.assert(
+test("read-ahead fetches at most 40 percent extra blocks when whole files are read in random order", async () => {
+  await fc.assert(
     fc.property(
       fc.uniqueArray(fc.nat({ max: 199 }), { minLength: 5, maxLength: 12 }),
       fc.integer({ min: 1, max: 200 }),

@@ -179,31 +179,41 @@ test.skipIf(!hasGit)(
   "sync and patch select the same files as `git check-ignore` on random trees and patterns",
   async () => {
     const numRuns = Number(process.env["EXCLUSION_CASES"] ?? 60);
-    const cases = fc.sample(randomCase, { seed: numRuns, numRuns, unbiased: true }).map((each, nth) => {
-      const { files, top, nested, origin, lineEnd } = each;
-      const source = join(base, `${nth}/src`);
-      const directories = new Set(
-        files.flatMap((parts) => parts.slice(1).map((_, at) => parts.slice(0, at + 1).join("/"))),
-      );
-      const leaves = new Set(files.map((parts) => parts.join("/")).filter((path) => !directories.has(path)));
-      writeFileTree(source, Object.fromEntries([...leaves].map((path) => [path, ""])));
-      const write = (
-        directory: string,
-        patterns: readonly string[],
-        names = [".gitignore", ".ciruelaignore"],
-      ): void => {
-        for (const name of names) writeFileSync(join(source, directory, name), patterns.join(lineEnd));
-      };
-      if (origin === "parent") write("..", [...top, "!/src/"]);
-      else write("", top, origin === "option" ? [".gitignore"] : undefined);
-      for (const [at, patterns] of origin === "option" ? [] : nested)
-        write([...directories][at % directories.size] ?? "", patterns);
-      const options = {
-        exclude: origin === "option" ? top : [],
-        project: projectIn(join(source, ".."), source),
-      };
-      return { each, source, options, paths: [...directories, ...leaves].toSorted(), prefix: `${nth}/src/` };
-    });
+    const cases = (await fc.sample(randomCase, { seed: numRuns, numRuns, plugins: [fc.unbiased()] })).map(
+      (each, nth) => {
+        const { files, top, nested, origin, lineEnd } = each;
+        const source = join(base, `${nth}/src`);
+        const directories = new Set<string>(
+          files.flatMap((parts) => parts.slice(1).map((_, at) => parts.slice(0, at + 1).join("/"))),
+        );
+        const leaves = new Set<string>(
+          files.map((parts) => parts.join("/")).filter((path) => !directories.has(path)),
+        );
+        writeFileTree(source, Object.fromEntries([...leaves].map((path) => [path, ""])));
+        const write = (
+          directory: string,
+          patterns: readonly string[],
+          names = [".gitignore", ".ciruelaignore"],
+        ): void => {
+          for (const name of names) writeFileSync(join(source, directory, name), patterns.join(lineEnd));
+        };
+        if (origin === "parent") write("..", [...top, "!/src/"]);
+        else write("", top, origin === "option" ? [".gitignore"] : undefined);
+        for (const [at, patterns] of origin === "option" ? [] : nested)
+          write([...directories][at % directories.size] ?? "", patterns);
+        const options = {
+          exclude: origin === "option" ? top : [],
+          project: projectIn(join(source, ".."), source),
+        };
+        return {
+          each,
+          source,
+          options,
+          paths: [...directories, ...leaves].toSorted(),
+          prefix: `${nth}/src/`,
+        };
+      },
+    );
     git(["init", "-q"]);
     const all = cases.flatMap(({ paths, prefix }) => paths.map((path) => `${prefix}${path}\0`));
     const ignored = new Set(git(["check-ignore", "-z", "--stdin"], all.join("")).stdout.split("\0"));
@@ -304,7 +314,7 @@ test("fails rather than publish what an unusable ignore file would exclude", asy
 test.each([scanned, patched])(
   "warns about secrets and likely mistakes, and lists exclusions in a dry run (%#)",
   async (select) => {
-    const key = String(generateKeyPairSync("ed25519").privateKey.export({ type: "pkcs8", format: "pem" }));
+    const key = generateKeyPairSync("ed25519").privateKey.export({ type: "pkcs8", format: "pem" });
     writeFileTree(base, {
       ".ciruelaignore": "# Comment.\n./notes\n!/public/.env\n",
       ".git/HEAD": "",

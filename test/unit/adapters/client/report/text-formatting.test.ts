@@ -1,6 +1,6 @@
 /** Tests text formatting for the terminal: escaping of control characters, shell quoting, sizes and durations. */
 import { spawnSync } from "node:child_process";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import {
   formatBytes,
@@ -15,8 +15,8 @@ import { jsonLine } from "../../../../../adapters/process/io/terminal-escaping.t
 const CONTROL_CHARACTERS = /[\p{Cc}\p{Surrogate}\p{Bidi_Control}\p{Zl}\p{Zp}]/u;
 const anyText = fc.string({ unit: "binary", maxLength: 200 });
 
-test("printable() and quoted() never return terminal control characters", () => {
-  fc.assert(
+test("printable() and quoted() never return terminal control characters", async () => {
+  await fc.assert(
     fc.property(anyText, (text) => {
       expect(printable(text)).not.toMatch(CONTROL_CHARACTERS);
       expect(quoted(text)).not.toMatch(CONTROL_CHARACTERS);
@@ -24,8 +24,8 @@ test("printable() and quoted() never return terminal control characters", () => 
   );
 });
 
-test("writes JSON lines that contain no control characters and parse back to the original", () => {
-  fc.assert(
+test("writes JSON lines that contain no control characters and parse back to the original", async () => {
+  await fc.assert(
     fc.property(anyText, (text) => {
       const line = jsonLine({ text });
       expect(line).not.toMatch(CONTROL_CHARACTERS);
@@ -34,19 +34,19 @@ test("writes JSON lines that contain no control characters and parse back to the
   );
 });
 
-test("quoted() turns printable ASCII into a JSON string that parses back to the original", () => {
-  fc.assert(
+test("quoted() turns printable ASCII into a JSON string that parses back to the original", async () => {
+  await fc.assert(
     fc.property(fc.string({ unit: "grapheme-ascii", maxLength: 100 }), (text) => {
       expect(JSON.parse(quoted(text))).toBe(text);
     }),
   );
 });
 
-test("shellQuote output contains no control characters, and bash parses it back to the original arguments", () => {
+test("shellQuote output contains no control characters, and bash parses it back to the original arguments", async () => {
   const word = fc
     .string({ unit: "binary", minLength: 1, maxLength: 40 })
     .map((text) => text.replaceAll("\0", ""));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(word, { minLength: 1, maxLength: 40 }), (words) => {
       const line = words.map(shellQuote).join(" ");
       expect(line).not.toMatch(CONTROL_CHARACTERS);

@@ -4,7 +4,7 @@
 import { createServer, connect, type TLSSocket } from "node:tls";
 import { once } from "node:events";
 import { X509Certificate } from "node:crypto";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { generateCertificate } from "../../../../../adapters/crypto/auth/self-signed-certificate.ts";
 import {
@@ -71,10 +71,10 @@ test("decrypts datagrams after the sender switches keys, but not once the receiv
   expect(receiver.open(sender.seal(Buffer.from("a")))).toBeNull();
 });
 
-test("rejects a datagram that is modified or truncated at any byte", () => {
+test("rejects a datagram that is modified or truncated at any byte", async () => {
   const sealed = createSealer(() => [keyOne]).seal(Buffer.from("some words of a packet"));
   const receiver = createSealer(() => [keyOne]);
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.nat(sealed.length - 1),
       fc.integer({ min: 1, max: 255 }),

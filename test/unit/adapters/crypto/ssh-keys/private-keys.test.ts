@@ -45,7 +45,7 @@ function runSshKeygen(passphrase: string, ...options: readonly string[]): string
 function generatePkcs8Key(type: "ed25519" | "x25519", passphrase?: string): string {
   const { privateKey } = type === "ed25519" ? generateKeyPairSync(type) : generateKeyPairSync(type);
   const encryption = passphrase === undefined ? {} : { cipher: "aes-256-cbc", passphrase };
-  return privateKey.export({ type: "pkcs8", format: "pem", ...encryption }).toString();
+  return privateKey.export({ type: "pkcs8", format: "pem", ...encryption });
 }
 
 function publicKeysOf(text: string): readonly string[] | string {

@@ -2,7 +2,7 @@
  * Tests the parser for `configs/NAME.yaml`: defaults, compatibility with 0.6.12, and the exact text and position of
  * each error.
  */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import {
   DIRECTORY_OPTIONS,
@@ -361,7 +361,7 @@ test("rejects a YAML alias bomb without expanding it, with at most ten errors", 
   expect(problems.length).toBeLessThanOrEqual(10);
 });
 
-test("the directory config parser never throws on random input, and every error has a position and a remedy", () => {
+test("the directory config parser never throws on random input, and every error has a position and a remedy", async () => {
   const piece = fc.constantFrom(
     "directory",
     "append-only",
@@ -392,7 +392,7 @@ test("the directory config parser never throws on random input, and every error 
     "\u0000",
     "<<",
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(piece, { maxLength: 20 }), fc.boolean(), (pieces, after) => {
       const parsed = parse((after ? VALID_CONFIG : "") + pieces.join(""));
       if (parsed.ok) return;

@@ -74,7 +74,7 @@ function poll(overrides: Partial<DashboardQuery> = {}) {
 
 /** Simulates a browser that polls for `ms` milliseconds, at the interval that the server requests. */
 function pollFor(ms: number, overrides: Partial<DashboardQuery> = {}): void {
-  for (const end = Date.now() + ms; Date.now() < end; ) vi.advanceTimersByTime(poll(overrides).again_ms);
+  for (const end = Date.now() + ms; Date.now() < end;) vi.advanceTimersByTime(poll(overrides).again_ms);
 }
 
 test("the peer poller polls only listed peers, and only while a browser has the dashboard open", () => {

@@ -58,7 +58,7 @@ test("gives a snapshot the image ID of a directory of copies", async () => {
 });
 
 test("warns about a copied private key under the path of its link", async () => {
-  const key = generateKeyPairSync("ed25519").privateKey.export({ type: "pkcs8", format: "pem" }).toString();
+  const key = generateKeyPairSync("ed25519").privateKey.export({ type: "pkcs8", format: "pem" });
   writeFileTree(base, { "archive/site/privkey2.pem": key });
   createLinks({ "live/site/privkey.pem": "../../archive/site/privkey2.pem" });
   expect(await listed("live/site", "!privkey.pem")).toEqual(["/privkey.pem"]);

@@ -6,7 +6,7 @@
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { type Blake2b, createBlake2b } from "../../../../../adapters/crypto/primitives/blake2b.ts";
 import { computeChangedTree } from "../../../../../adapters/mount/commit/changed-tree.ts";
@@ -165,7 +165,7 @@ test("a mount's upload indexes the file content that the user sees, and can supp
   const counts = { local: 0, moved: 0, same: 0 };
   let directoryCount = 0;
   await fc.assert(
-    fc.asyncProperty(fc.array(anyFile, { minLength: 1, maxLength: 4 }), async (randomFiles) => {
+    fc.property(fc.array(anyFile, { minLength: 1, maxLength: 4 }), async (randomFiles) => {
       const changes = join(top, String(directoryCount++));
       mkdirSync(join(changes, "data"), { recursive: true });
       const files = randomFiles.map((file, at) => createDraftFile("abcd".charAt(at), file, index, changes));

@@ -9,7 +9,7 @@
 import { existsSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { afterAll, expect, test } from "vitest";
 import { ErrnoError } from "../../../../../adapters/process/libc.ts";
 import type { Ino } from "../../../../../adapters/mount/file-system-interface.ts";
@@ -21,6 +21,7 @@ import {
   TestMount,
   type CommitMutant,
 } from "./commit-harness.ts";
+import { checkProperty } from "../../../../../sim/scenarios/fast-check/run-arbitraries.ts";
 
 const TMPFS_DIRECTORY = "/dev/shm"; // tmpfs, so that fsync is instant
 const top = mkdtempSync(join(existsSync(TMPFS_DIRECTORY) ? TMPFS_DIRECTORY : tmpdir(), "ciruela-commits-"));
@@ -233,7 +234,7 @@ const scenarios = fc.array(action, { minLength: 4, maxLength: 25 });
 
 test("interrupted mount commits never lose a local write or another client's change, and never leave the mount stuck", async () => {
   await fc.assert(
-    fc.asyncProperty(scenarios, (actions) => runScenario(actions, null)),
+    fc.property(scenarios, (actions) => runScenario(actions, null)),
     RUN_OPTIONS,
   );
 }, 3_600_000);
@@ -246,10 +247,10 @@ test.each<[NonNullable<CommitMutant>, number]>([
 ])(
   "the randomised mount commit test fails when the bug %s is deliberately reintroduced",
   async (mutant, first) => {
-    const fixed = fc.sample(scenarios, FIXED_SET);
+    const fixed = await fc.sample(scenarios, FIXED_SET);
     const examples = [...fixed.slice(first), ...fixed.slice(0, first)].map((each): [Action[]] => [each]);
-    const found = await fc.check(
-      fc.asyncProperty(scenarios, (actions) => runScenario(actions, mutant)),
+    const found = await checkProperty(
+      fc.property(scenarios, (actions) => runScenario(actions, mutant)),
       { examples, numRuns: examples.length, endOnFailure: true },
     );
     expect(found.failed).toBe(true);

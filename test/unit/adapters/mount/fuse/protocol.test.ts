@@ -1,5 +1,5 @@
 /** Tests the binary encoding of FUSE requests and responses. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import {
   decodeSetattr,
@@ -12,10 +12,10 @@ const MODIFIED = 1 << 5;
 const [REQUEST_SECONDS, REQUEST_NANOSECONDS] = [REQUEST_HEADER_BYTES + 40, REQUEST_HEADER_BYTES + 60];
 const [RESPONSE_SECONDS, RESPONSE_NANOSECONDS] = [16 + 32, 16 + 52];
 
-test("round-trips any modification time through SETATTR and the attribute response, including times before 1970", () => {
+test("round-trips any modification time through SETATTR and the attribute response, including times before 1970", async () => {
   const seconds = fc.bigInt(-9_000_000_000n, 9_000_000_000n);
   const nanoseconds = fc.integer({ min: 0, max: 999_999_999 });
-  fc.assert(
+  await fc.assert(
     fc.property(seconds, nanoseconds, (wholeSeconds, fraction) => {
       const request = Buffer.alloc(REQUEST_HEADER_BYTES + 88);
       request.writeUInt32LE(MODIFIED, REQUEST_HEADER_BYTES);

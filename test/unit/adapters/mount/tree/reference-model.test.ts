@@ -6,7 +6,7 @@
 import * as fs from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { afterAll, expect, test } from "vitest";
 import {
   ErrnoError,
@@ -427,7 +427,7 @@ const TEST_TIMEOUT_MS = EXTRA_RUNS === undefined ? 60_000 : 0;
 
 test("a mount's tree returns the same results as a real directory under random operations, process kills and uploads", {
   timeout: TEST_TIMEOUT_MS,
-}, () => {
+}, async () => {
   const property = fc.property(fc.array(action, { minLength: 5, maxLength: 40, size: "max" }), (actions) => {
     const [changesDirectory, real] = [newDirectory(), newDirectory()];
     const version = createVersion(INITIAL_FILES);
@@ -458,9 +458,9 @@ test("a mount's tree returns the same results as a real directory under random o
     expect(readTree(pair.tree, ROOT_INO)).toEqual(readRealDirectory(real));
     pair.tree.close();
   });
-  fc.assert(property, {
-    includeErrorInReport: true,
-    ...(EXTRA_RUNS === undefined ? { seed: 1, numRuns: 100 } : { numRuns: Number(EXTRA_RUNS) }),
-  });
+  await fc.assert(
+    property,
+    EXTRA_RUNS === undefined ? { seed: 1, numRuns: 100 } : { numRuns: Number(EXTRA_RUNS) },
+  );
   expect(actionCounts.size).toBe(18);
 });

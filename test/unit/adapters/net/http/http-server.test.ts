@@ -252,7 +252,7 @@ test("keeps the socket send buffer under 1 MiB for a client that does not read",
   const idle = connect(port, host);
   idle.write("GET /flood/ HTTP/1.1\r\nHost: x\r\nConnection: upgrade\r\nUpgrade: flood\r\n\r\n");
   await once(idle, "readable");
-  for (let before = -1; before !== bytesAccepted; ) {
+  for (let before = -1; before !== bytesAccepted;) {
     before = bytesAccepted;
     await new Promise((done) => setTimeout(done, 200)); // wait until the send buffer is full
   }

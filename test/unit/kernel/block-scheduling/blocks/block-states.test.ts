@@ -2,7 +2,7 @@
  * Tests the per-block state of a download (wanted, requested, writing, stored) and its progress mask, partly against a
  * simple reference model.
  */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import {
   allStored,
@@ -151,7 +151,7 @@ function expectSame(slots: BlockSlots, model: ReferenceSlots): void {
   expect(allStored(slots)).toBe(kinds.every((kind) => kind === "stored"));
 }
 
-test("the block states of a download match a simple reference model after any sequence of requests, writes and failures", () => {
+test("the block states of a download match a simple reference model after any sequence of requests, writes and failures", async () => {
   const inputs = fc.array(
     fc.tuple(
       fc.constantFrom("ask", "arrive", "arrive", "fail", "write", "write", "tear"),
@@ -161,7 +161,7 @@ test("the block states of a download match a simple reference model after any se
     { maxLength: 80, size: "max" },
   );
   const done = new Map<string, number>();
-  fc.assert(
+  await fc.assert(
     fc.property(fc.constantFrom(1, 3, 103, 1502), inputs, (count, all) => {
       const slots = create(count);
       const model = new ReferenceSlots(count);

@@ -2,7 +2,7 @@
  * Tests deduplication within an image: identical blocks are downloaded once and copied locally to their other
  * positions.
  */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import type { Effect } from "../../../../../kernel/boundary/effect.ts";
 import { duplicateBlockRings } from "../../../../../kernel/core/index/blocks/duplicate-blocks.ts";
@@ -34,9 +34,9 @@ function startDownload(count: number, missing: readonly number[], rings: readonl
 const pendingCopies = ({ rig }: ReturnType<typeof startDownload>) =>
   rig.pending.flatMap(({ request }) => (request.kind === "repeat_blocks" ? [request] : []));
 
-test("`duplicateBlockRings` links the identical blocks of an image into a circular list in ascending order", () => {
+test("`duplicateBlockRings` links the identical blocks of an image into a circular list in ascending order", async () => {
   const contents = fc.array(fc.nat(5), { maxLength: 40 });
-  fc.assert(
+  await fc.assert(
     fc.property(contents, (blocks) => {
       const index = indexOf(IMAGE, blocks.length);
       index.hashes.fill(0);

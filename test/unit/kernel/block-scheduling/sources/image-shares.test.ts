@@ -1,5 +1,5 @@
 /** Tests how an image is divided into shares, one for each server that the client uploads to. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import {
   pieceAt,
@@ -13,9 +13,9 @@ function indexOf(blockCount: number, averageBytes: number): PackedIndex {
   return { blockCount, totalBytes: blockCount * averageBytes } as PackedIndex;
 }
 
-test("dividing an image into per-server shares puts each block in exactly one share, at a position that can be looked up", () => {
+test("dividing an image into per-server shares puts each block in exactly one share, at a position that can be looked up", async () => {
   const sizes = fc.integer({ min: 1, max: BLOCK_BYTES });
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.integer({ min: 1, max: 10_000 }),
       sizes,

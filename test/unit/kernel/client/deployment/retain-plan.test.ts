@@ -1,5 +1,5 @@
 /** Checks the planned images of `retain` against a model made of plain maps. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import {
   canStandIn,
@@ -82,7 +82,7 @@ const PATHS = [
   "/assets/x-y/e\n",
 ];
 
-test("each image has exactly its build and the assets that left a build within the period", () => {
+test("each image has exactly its build and the assets that left a build within the period", async () => {
   const property = fc.property(deploymentsOf(PATHS), (deployments) => {
     const leftAt = new Map<string, number>();
     let [live, liveBuild, liveSince, now] = [null as IndexBody | null, treeOf({}), 0, 0];
@@ -102,10 +102,10 @@ test("each image has exactly its build and the assets that left a build within t
       [live, liveBuild] = [planned.next, next];
     }
   });
-  fc.assert(property, { seed: 91, numRuns: 200 });
+  await fc.assert(property, { seed: 91, numRuns: 200 });
 });
 
-test("the images are valid indexes when a name changes between a file and a directory", () => {
+test("the images are valid indexes when a name changes between a file and a directory", async () => {
   const property = fc.property(
     deploymentsOf([...PATHS, "/assets/x", "/assets/a/f", "/assets"]),
     (deployments) => {
@@ -121,7 +121,7 @@ test("the images are valid indexes when a name changes between a file and a dire
       }
     },
   );
-  fc.assert(property, { seed: 92, numRuns: 200 });
+  await fc.assert(property, { seed: 92, numRuns: 200 });
 });
 
 test("the interim image can be restored as it is, but the author's image of the same build cannot", () => {
@@ -132,13 +132,13 @@ test("the interim image can be restored as it is, but the author's image of the 
   expect(canStandIn(first, plan(next, a), next)).toBe(false);
 });
 
-test("the manifest preserves any pattern, and their order", () => {
+test("the manifest preserves any pattern, and their order", async () => {
   const patterns = fc.array(fc.string({ unit: "grapheme", minLength: 1, maxLength: 8 }), { maxLength: 12 });
   const property = fc.property(patterns, (each) => {
     const manifest = { patterns: each, periodMs: 5, files: new Map(), outgoing: [] };
     expect(readManifest(manifestTreeOf({ ...manifest, isDerived: true }, treeOf({})))).toEqual(manifest);
   });
-  fc.assert(property, { seed: 93 });
+  await fc.assert(property, { seed: 93 });
 });
 
 test("a pattern covers the files of a directory, and a later one can exempt some", () => {

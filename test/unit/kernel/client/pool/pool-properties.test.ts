@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import {
   ADDRESS,
@@ -116,7 +116,7 @@ function checkMachine({ name, events, dials, pages, eventsAtEnd }) {
   }
 }
 
-test("completes each dial and page once, keeps streams apart and leaks nothing, whatever fails", () => {
+test("completes each dial and page once, keeps streams apart and leaks nothing, whatever fails", async () => {
   const step = fc.tuple(
     fc.constantFrom(...Object.keys(STEPS), ...FREQUENT),
     fc.nat(MACHINES - 1),
@@ -143,5 +143,5 @@ test("completes each dial and page once, keeps streams apart and leaks nothing, 
     expect(rig.states.filter((state) => state !== "closed")).toEqual([]);
     expect([rig.pool.connections.size, rig.accepted.size, rig.pool.wakeAt]).toEqual([0, 0, Infinity]);
   });
-  fc.assert(property, { seed: 1, numRuns: 100 });
+  await fc.assert(property, { seed: 1, numRuns: 100 });
 });

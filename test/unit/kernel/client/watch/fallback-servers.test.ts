@@ -9,7 +9,7 @@ import type { MonoMs } from "../../../../../kernel/core/model/ids.ts";
 function find(peers?: JsonPage) {
   const provenance = { address: "10.0.0.9:24783", hosts: new Set("abcdefg") } as unknown as IndexProvenance;
   const routine = findFallbackServers(provenance);
-  for (let now = 0; ; ) {
+  for (let now = 0; ;) {
     const next = routine.next(now as MonoMs);
     if (next.done === true) return { now, found: next.value };
     if (next.value.kind === "wait") now = next.value.until;

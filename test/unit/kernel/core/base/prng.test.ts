@@ -1,5 +1,5 @@
 /** Tests the seeded random number generator against a reference implementation, and the distribution of its helpers. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import {
   randomBelow,
@@ -33,13 +33,13 @@ function referenceNext(state: bigint[]): bigint {
   return result;
 }
 
-test("matches the reference implementation of xoshiro128**", () => {
+test("matches the reference implementation of xoshiro128**", async () => {
   const one: Prng = { a: 1, b: 2, c: 3, d: 4 };
   expect([nextUint32(one), nextUint32(one), nextUint32(one), nextUint32(one)]).toEqual([
     11520, 0, 5927040, 70819200,
   ]);
   const word = fc.integer({ min: 0, max: 0xffff_ffff });
-  fc.assert(
+  await fc.assert(
     fc.property(word, word, word, word, (a, b, c, d) => {
       const prng = { a, b, c, d };
       const wide = [a, b, c, d].map(BigInt);
@@ -77,13 +77,13 @@ test("the first outputs of random streams with similar keys are uniformly distri
   expect(chiSquare).toBeLessThan(45); // With 15 degrees of freedom, a uniform source exceeds 45 once in 10,000 runs.
 });
 
-test("draws integers below a limit without modulo bias", () => {
+test("draws integers below a limit without modulo bias", async () => {
   const prng = keyedPrng(5, "below");
   const limit = 3 * 2 ** 30; // Plain modulo would draw the lowest third twice as often as the others.
   let low = 0;
   for (let n = 0; n < 9000; n++) if (randomBelow(prng, limit) < 2 ** 30) low += 1;
   expect(Math.abs(low - 3000)).toBeLessThan(200); // 200 is 4.5 standard deviations. A biased draw would give 4,500.
-  fc.assert(fc.property(fc.integer({ min: 1, max: 2 ** 32 }), (n) => randomBelow(prng, n) < n));
+  await fc.assert(fc.property(fc.integer({ min: 1, max: 2 ** 32 }), (n) => randomBelow(prng, n) < n));
   for (const wrong of [0, -1, 1.5, 2 ** 32 + 1, Number.NaN])
     expect(() => randomBelow(prng, wrong)).toThrow(/bound/);
 });
@@ -110,8 +110,8 @@ test("shuffles without modifying its input, and can produce every permutation", 
   expect(sample(prng, items, 0)).toEqual([]);
 });
 
-test("`sample` returns the same items that `shuffle` would put first with the same seed", () => {
-  fc.assert(
+test("`sample` returns the same items that `shuffle` would put first with the same seed", async () => {
+  await fc.assert(
     fc.property(fc.nat(1_000), fc.nat(60), (size, count) => {
       const items = Array.from({ length: size }, (_, at) => at);
       const shuffled = shuffle(keyedPrng(size, "few"), items);
@@ -120,9 +120,9 @@ test("`sample` returns the same items that `shuffle` would put first with the sa
   );
 });
 
-test("`derivePrng` with a precomputed key prefix gives the same random stream as `keyedPrng` with the full key", () => {
+test("`derivePrng` with a precomputed key prefix gives the same random stream as `keyedPrng` with the full key", async () => {
   const text = fc.string({ unit: "binary" });
-  fc.assert(
+  await fc.assert(
     fc.property(text, text, text, (seed, one, last) => {
       expect(firstOutputs(derivePrng(prngKeyOf(seed, one), last))).toBe(
         firstOutputs(keyedPrng(seed, one, last)),
@@ -131,8 +131,8 @@ test("`derivePrng` with a precomputed key prefix gives the same random stream as
   );
 });
 
-test("`sampleMatching` picks uniformly among the items that match a predicate, without scanning the whole list", () => {
-  fc.assert(
+test("`sampleMatching` picks uniformly among the items that match a predicate, without scanning the whole list", async () => {
+  await fc.assert(
     fc.property(fc.nat(600), fc.nat(8), fc.integer({ min: 1, max: 9 }), (size, count, every) => {
       const items = Array.from({ length: size }, (_, at) => at);
       const fits = (item: number): boolean => item % every === 0;

@@ -1,5 +1,5 @@
 /** Tests the encoding of shared recipes against `docs/dev/protocol.md`, and its decoder against invalid input. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { type ByteString, bytesOf } from "../../../../../kernel/core/base/text.ts";
 import {
@@ -40,10 +40,10 @@ test.each(["/...", "/..a/.b", "/a\nb", "/\xff"])("accepts the path %j", (path) =
   expect(decodeRecipes(withPath(path), [BLOCK])?.[0]?.[0]?.file).toBe(path);
 });
 
-test("decodes any input to ordered, aligned copies within the block, or rejects it", () => {
+test("decodes any input to ordered, aligned copies within the block, or rejects it", async () => {
   let accepted = 0;
   const small = fc.array(fc.tuple(fc.nat(2), fc.nat(3), fc.nat(255), fc.nat(2)), { maxLength: 3 });
-  fc.assert(
+  await fc.assert(
     fc.property(small, (fields) => {
       const [copies] = decodeRecipes(Uint8Array.of(fields.length + 1, ...fields.flat()), [BLOCK]) ?? [];
       let position = 0;

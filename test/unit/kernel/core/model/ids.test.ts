@@ -1,5 +1,5 @@
 /** Tests the parsing and ordering of virtual paths, and the conversions between bytes and text. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import {
   compareVPath,
@@ -66,9 +66,9 @@ test("orders paths by component rather than as plain text", () => {
   expect(paths.toSorted(compareVPath)).toEqual(["/a", "/a/b", "/a-b", "/a.b", "/ab"]);
 });
 
-test("orders strings by their UTF-8 bytes", () => {
+test("orders strings by their UTF-8 bytes", async () => {
   const text = fc.string({ unit: "binary" });
-  fc.assert(
+  await fc.assert(
     fc.property(text, text, (a, b) => {
       const want = Buffer.compare(Buffer.from(a, "utf8"), Buffer.from(b, "utf8"));
       expect(Math.sign(compareText(a, b))).toBe(want);
@@ -78,8 +78,8 @@ test("orders strings by their UTF-8 bytes", () => {
   expect(compareText("\uffff", "\u{10000}")).toBeLessThan(0);
 });
 
-test("round-trips bytes through byte strings, hex and text", () => {
-  fc.assert(
+test("round-trips bytes through byte strings, hex and text", async () => {
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 300 }), (bytes) => {
       expect(bytesOf(byteString(bytes))).toEqual(bytes);
       expect(fromHex(toHex(bytes))).toEqual(bytes);
@@ -87,7 +87,7 @@ test("round-trips bytes through byte strings, hex and text", () => {
       expect(toBase64(bytes)).toBe(Buffer.from(bytes).toString("base64"));
     }),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.string({ unit: "binary" }), (text) => {
       expect(textOfByteString(byteStringOfText(text))).toBe(text);
     }),

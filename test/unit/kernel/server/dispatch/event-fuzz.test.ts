@@ -4,7 +4,7 @@
  *
  * No event may throw, and no per-connection state may remain once all peers and clients have disconnected.
  */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { assertInvariants } from "../../../../../kernel/server/dispatch/invariants.ts";
 import type { DirectoryConfig } from "../../../../../kernel/boundary/config.ts";
@@ -450,9 +450,9 @@ class NodeFuzzer {
   }
 }
 
-test("never throws on random events, and frees all connection state after peers and clients disconnect", () => {
+test("never throws on random events, and frees all connection state after peers and clients disconnect", async () => {
   let effects = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(fc.nat(), (seed) => {
       const fuzzer = new NodeFuzzer(seed);
       const { node } = fuzzer.rig;

@@ -54,7 +54,7 @@ function replace(world: StorageWorld, sealed: SealedSource, stage: string, faile
     if (calls++ === failed && call !== "close") throw new FsFailure("io", call, "EIO");
   });
   const requests = uploadRequestsOf(world, { sealed, stage, mode: "replace" });
-  for (let next = requests.next(); next.done !== true; ) {
+  for (let next = requests.next(); next.done !== true;) {
     const result = runDiskRequest(next.value.kind === "read_source" ? world : observed, next.value);
     if (!result.ok) return calls;
     next = requests.next(result);

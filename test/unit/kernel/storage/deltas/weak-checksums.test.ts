@@ -1,5 +1,5 @@
 /** Tests the weak checksums that servers of earlier releases request. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { afterEach, describe, expect, test } from "vitest";
 import { BLOCK_BYTES, WEAK_CHECKSUM_BYTES } from "../../../../../kernel/core/index/packed.ts";
 import type { FileName, StorageRoutine } from "../../../../../kernel/storage/io/syscall-types.ts";
@@ -59,8 +59,8 @@ describe.each(STORAGE_WORLDS)("$world: weak checksums", ({ make }) => {
 
   const sizes = fc.integer({ min: 1, max: 9 });
 
-  test("weak checksums match the reference implementation", () => {
-    fc.assert(
+  test("weak checksums match the reference implementation", async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 60 }), sizes, (bytes, size) => {
         const sums = inFile(bytes, (file) => calls.sumBlocks(file, 0, bytes.length, size));
         const blocks = Array.from({ length: Math.ceil(bytes.length / size) }, (_, at) =>

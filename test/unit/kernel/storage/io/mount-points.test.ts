@@ -62,7 +62,7 @@ function uploadWithGenerations(
     sources: overrides.sources ?? [],
   });
   let inherited = NOTHING_INHERITED;
-  for (let next = requests.next(); next.done !== true; ) {
+  for (let next = requests.next(); next.done !== true;) {
     const request = next.value;
     if (request.kind === "commit")
       return { sealed, ...mustRun(world, "committed", { ...request, inherited }) };

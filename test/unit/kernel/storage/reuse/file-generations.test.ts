@@ -2,7 +2,7 @@
  * Checks the directory walk of an index and the ages of its entries against slow reference implementations that compare
  * path by path.
  */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import type { PackedIndex } from "../../../../../kernel/core/index/packed.ts";
 import { entryOf, hashesOf, pathOf } from "../../../../../kernel/core/index/accessors.ts";
@@ -38,9 +38,9 @@ function contentAt(index: PackedIndex, path: string): string {
   );
 }
 
-test("walking an index by directory visits each entry once, in order, with the correct path prefix", () => {
+test("walking an index by directory visits each entry once, in order, with the correct path prefix", async () => {
   const siblings = { "/a/b/c": { target: "x" }, "/a-b/c": { target: "x" }, "/ab/c": { target: "x" } };
-  fc.assert(
+  await fc.assert(
     fc.property(anyTree, (tree) => {
       const index = packTree(mixTrees(tree, siblings, -1));
       function walk(directory: IndexDirectory): readonly number[] {
@@ -58,9 +58,9 @@ test("walking an index by directory visits each entry once, in order, with the c
   );
 });
 
-test("the age of an index entry is the number of previous versions in which it and its descendants were unchanged", () => {
+test("the age of an index entry is the number of previous versions in which it and its descendants were unchanged", async () => {
   const change = fc.tuple(fc.oneof(fc.constant<TestTree>({}), anyTree), fc.nat(8));
-  fc.assert(
+  await fc.assert(
     fc.property(anyTree, fc.array(change, { minLength: 1, maxLength: 4 }), (first, changes) => {
       let tree = first;
       let current = packTree(tree);

@@ -115,7 +115,7 @@ describe.each(STORAGE_WORLDS.slice(0, 2))("$world", ({ make }) => {
       (call) => void recordedCalls.push(call),
     );
     let inherited = NOTHING_INHERITED;
-    for (let next = requests.next(); next.done !== true; ) {
+    for (let next = requests.next(); next.done !== true;) {
       let request = next.value;
       if (request.kind === "prepare_stage" && before !== null)
         request = { ...request, heritage: { present: before, spare } };

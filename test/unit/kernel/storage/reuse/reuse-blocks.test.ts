@@ -1,5 +1,5 @@
 /** Tests how the unchanged blocks of a large file reach a stage: cloned, or copied in verified runs. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { BLOCK_BYTES } from "../../../../../kernel/core/index/packed.ts";
 import type { CloneMode, DiskRequest } from "../../../../../kernel/storage/disk-requests.ts";
@@ -64,7 +64,7 @@ function createServer(canClone: boolean) {
     });
     const timestamp = count * 1_000;
     const requests = uploadRequestsOf(world, { sealed, stage, mode: "replace", sources, timestamp });
-    for (let next = requests.next(); next.done !== true; ) {
+    for (let next = requests.next(); next.done !== true;) {
       const request = next.value;
       if (request.kind === "write_block") outcome.fetched.push(request.offset / BLOCK_BYTES);
       if (request.kind !== "prepare_stage") {
@@ -160,7 +160,9 @@ describe.each([true, false])("if cloning is possible: %s", (canClone) => {
       const server = createServer(canClone);
       let seen = 0;
       server.update([3], {
-        beforeCall: (call) => void (isStep(call) && ++seen === nth && server.changeLive(change)),
+        beforeCall: (call) => {
+          if (isStep(call) && ++seen === nth) server.changeLive(change);
+        },
       });
     }
   });
@@ -219,7 +221,7 @@ test("deleting replaced versions frees only the extents that the live version do
   expect(server.reclaimable("s2", "s3")).toBe(3 * BLOCK_BYTES + directoryBytes);
 });
 
-test("runs cover exactly the missing blocks that the source has, wherever they are", () => {
+test("runs cover exactly the missing blocks that the source has, wherever they are", async () => {
   const contents = fc.array(fc.nat(4), { minLength: 1, maxLength: 30 });
   const indexWith = (blocks: readonly number[]) => {
     const index = indexOf(imageOf(1), blocks.length);
@@ -227,7 +229,7 @@ test("runs cover exactly the missing blocks that the source has, wherever they a
     for (const [at, content] of blocks.entries()) index.hashes[at * 32] = content;
     return index;
   };
-  fc.assert(
+  await fc.assert(
     fc.property(
       contents,
       contents,

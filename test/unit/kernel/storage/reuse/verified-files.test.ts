@@ -68,7 +68,7 @@ function createDeployer(world: StorageWorld, isFailing: (call: FsCall) => boolea
       if (call.call === "digest_blocks" && ALL_NAMES.includes(opened)) read.push(opened);
     });
     const requests = uploadRequestsOf(world, upload);
-    for (let next = requests.next(); next.done !== true; ) {
+    for (let next = requests.next(); next.done !== true;) {
       let request: DiskRequest = next.value;
       if (request.kind === "prepare_stage") {
         request = { ...request, verifiedCache: mode };

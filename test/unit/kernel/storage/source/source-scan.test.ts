@@ -242,7 +242,9 @@ test("a scan that has seen one change fails with `source_changed` if the source 
   const world = createWorldWithSource(TREE);
   let writes = 0;
   const append = () => changeBoth(world, write("x".repeat(10 + writes++)));
-  const changing = withCallObserver(world, (call) => void (writes === 1 && isVerifying(call) && append()));
+  const changing = withCallObserver(world, (call) => {
+    if (writes === 1 && isVerifying(call)) append();
+  });
   const { image, reports } = scan(changing, false, append);
   expect(image).toBeUndefined();
   expect(reports.at(-1)).toMatchObject({ code: "source_changed", detail: "/api/file" });
@@ -262,10 +264,9 @@ test("a scan discards the file hashes that it computed while two directories wer
     );
   let roots = 0;
   // Each request opens the root once, and the second request is the one that hashes files.
-  const changing = withCallObserver(
-    world,
-    ({ call }) => void (call === "root" && [2, 3].includes(++roots) && exchange()),
-  );
+  const changing = withCallObserver(world, ({ call }) => {
+    if (call === "root" && [2, 3].includes(++roots)) exchange();
+  });
   expect(scan(changing).image).toBe(sealSource(world).index.image);
 });
 

@@ -1,5 +1,5 @@
 /** Tests the layout of the progress bars that the client draws for scans and uploads. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import {
   createOutputState,
@@ -116,10 +116,10 @@ test("the progress view emits colour codes only when colour is enabled", () => {
   expect(drawUploads(uploads, { ...PLAIN_SCREEN, color: true }).join("")).toContain("\u001b[32m");
 });
 
-test("keeps every line narrower than the terminal for any names, numbers and width", () => {
+test("keeps every line narrower than the terminal for any names, numbers and width", async () => {
   const name = fc.string({ unit: "grapheme", maxLength: 60 });
   const bytes = fc.nat({ max: 2 ** 50 });
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.array(name),
       bytes,

@@ -48,7 +48,7 @@ function waitForTimestampTick(): void {
     write("one/clock");
     return fs.statSync(pathOf("one/clock")).ctimeMs;
   };
-  for (const first = touch(); touch() === first; );
+  for (const first = touch(); touch() === first;);
 }
 
 test("the key file poller reads a new file a second time, in case a write did not change its timestamp, and then caches it", () => {

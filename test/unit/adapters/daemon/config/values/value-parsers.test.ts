@@ -3,7 +3,7 @@
  * read text.
  */
 import { readFileSync } from "node:fs";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { parseDuration } from "../../../../../../adapters/config/duration.ts";
 import { formatConfigProblem, quoteForMessage } from "../../../../../../adapters/config/config-problem.ts";
@@ -87,10 +87,10 @@ const UNIT_MS: Readonly<Record<string, number>> = {
   y: 31_557_600e3,
 };
 
-test("parses a duration as the sum of its number and unit pairs, with any spacing", () => {
+test("parses a duration as the sum of its number and unit pairs, with any spacing", async () => {
   const space = fc.constantFrom("", " ", "  ", "\t");
   const pair = fc.tuple(space, fc.nat(10_000), space, fc.constantFrom(...Object.keys(UNIT_MS)), space);
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(pair, { minLength: 1, maxLength: 5 }), (pairs) => {
       const text = pairs.map((parts) => parts.join("")).join("");
       const sum = pairs.reduce(
@@ -150,8 +150,8 @@ test.each([
   expect(parseSize(text)).toEqual({ ok: false, code: "bad_integer", detail });
 });
 
-test("parses an integer to the same value in decimal, hex, octal and binary, and with underscore separators", () => {
-  fc.assert(
+test("parses an integer to the same value in decimal, hex, octal and binary, and with underscore separators", async () => {
+  await fc.assert(
     fc.property(fc.maxSafeNat(), (value) => {
       const decimal = String(value);
       const forms = [decimal, `0x${value.toString(16)}`, `0o${value.toString(8)}`, `0b${value.toString(2)}`];

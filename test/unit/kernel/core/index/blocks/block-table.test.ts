@@ -1,13 +1,13 @@
 /** Tests the hash table that finds a block of an index by its hash. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { findBlock, buildBlockTable } from "../../../../../../kernel/core/index/blocks/block-table.ts";
 import { hashOfBlock } from "../../../../../../kernel/core/index/accessors.ts";
 import { indexOf } from "../../../tree-fixtures.ts";
 
-test("finds the last block with a given hash, even among hashes with the same prefix", () => {
+test("finds the last block with a given hash, even among hashes with the same prefix", async () => {
   const hash = fc.tuple(fc.nat(3), fc.nat(3));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(hash, { minLength: 1, maxLength: 20 }), fc.nat(20), (hashBytes, limit) => {
       const index = indexOf({ "/a": { size: hashBytes.length * 32_768, mark: 0, executable: false } });
       for (const [block, [first, last]] of hashBytes.entries()) {

@@ -1,5 +1,5 @@
 /** Tests locating a block from the path and offset hint of a block request, including paths that are not UTF-8. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { findHintedBlock, printHintPath } from "../../../../../../kernel/core/index/blocks/location-hint.ts";
 import { addDirectory, addFile, build, createBuilder } from "../../../../../../kernel/core/index/builder.ts";
@@ -24,8 +24,8 @@ function indexOf(names: readonly string[]): PackedIndex {
   return { ...body, image: "" } as unknown as PackedIndex;
 }
 
-test("the path and offset hint of a block request locates the block for any file name, even one that looks like the escaped form of another", () => {
-  fc.assert(
+test("the path and offset hint of a block request locates the block for any file name, even one that looks like the escaped form of another", async () => {
+  await fc.assert(
     fc.property(fc.uniqueArray(name, { minLength: 1, maxLength: 8 }), (names) => {
       const all = [...new Set([...names, "\xe9", "\\xe9"])];
       const index = indexOf(all);

@@ -3,7 +3,7 @@
  * exhaust memory.
  */
 import { createHash } from "node:crypto";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import {
   applyIndexDelta,
@@ -47,13 +47,13 @@ test.each([
   },
 );
 
-test("applying an index delta reconstructs the new text exactly, even when it repeats parts of the old text", () => {
+test("applying an index delta reconstructs the new text exactly, even when it repeats parts of the old text", async () => {
   const parts = [...Array.from({ length: 6 }, (_, at) => hashOf(at).repeat(at + 1)), "\n", "0".repeat(700)];
   const anyText = fc
     .array(fc.constantFrom(...parts), { maxLength: 40, size: "max" })
     .map((all) => Buffer.from(all.join("")));
   let shorter = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(anyText, anyText, (before, after) => {
       if (transferBytes(before, after) < after.length) shorter += 1;
       transferBytes(before, Buffer.concat([before, before, after]));

@@ -1,5 +1,5 @@
 /** Tests that the incremental parser gives the same index as the strict parser, and rejects the same input. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { parseIndex } from "../../../../../../kernel/core/index/format/parse.ts";
 import {
@@ -50,9 +50,9 @@ const anyLine = fc.constantFrom(...DIRECTORY_LINES, ...FILE_LINES);
 /** Generates an edit that removes up to two lines at a random position and may insert one. */
 const anySplice = fc.tuple(fc.nat(12), fc.nat(2), fc.array(anyLine, { maxLength: 1 }));
 
-test("the incremental index parser gives the same result as the strict parser after random line edits", () => {
+test("the incremental index parser gives the same result as the strict parser after random line edits", async () => {
   const seen = new Set<string>();
-  fc.assert(
+  await fc.assert(
     fc.property(anyLines, fc.array(anySplice, { maxLength: 3 }), (old, splices) => {
       const lines = [...old];
       for (const [at, count, added] of splices) lines.splice(1 + (at % lines.length), count, ...added);
@@ -64,8 +64,8 @@ test("the incremental index parser gives the same result as the strict parser af
     expect(seen).toContain(code);
 });
 
-test("the incremental index parser gives the same result as the strict parser when the old and new indexes have little in common", () => {
-  fc.assert(
+test("the incremental index parser gives the same result as the strict parser when the old and new indexes have little in common", async () => {
+  await fc.assert(
     fc.property(anyLines, anyLines, (old, lines) => void expectAgreement(old, lines)),
     { numRuns: 100, seed: 51 },
   );

@@ -3,7 +3,7 @@
  * malformed input.
  */
 import { readFileSync } from "node:fs";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import type { ImageId } from "../../../../../../kernel/core/model/ids.ts";
 import {
@@ -191,8 +191,8 @@ const trees = fc.tuple(entries, entries).map(([root, sub]) => {
   return { body: build(builder), made: expectedEntries };
 });
 
-test("round-trips a random tree, and finds every file and block in the parsed index", () => {
-  fc.assert(
+test("round-trips a random tree, and finds every file and block in the parsed index", async () => {
+  await fc.assert(
     fc.property(trees, ({ body, made: expectedEntries }) => {
       const printed = printIndex(body, digestBytes);
       const parsed = parseIndex(printed.text, { image: printed.image }, digestBytes);
@@ -234,16 +234,16 @@ test("rejects an index with any byte after the header changed", () => {
   }
 });
 
-test("rejects truncated indexes and random bytes without throwing", () => {
+test("rejects truncated indexes and random bytes without throwing", async () => {
   const text = readFileSync("test/support/vectors/index/dir1.blake2b.ds1");
   for (let end = 0; end < text.length; end++)
     expect(parseIndex(text.subarray(0, end), ANY_IMAGE, digestBytes).ok).toBe(false);
-  fc.assert(
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 400 }), (bytes) => !parseIndex(bytes, ANY_IMAGE, digestBytes).ok),
   );
 });
 
-test("the index parser never throws on random entries that are followed by a valid footer", () => {
+test("the index parser never throws on random entries that are followed by a valid footer", async () => {
   const piece = fc.constantFrom(
     "/",
     "/a",
@@ -261,7 +261,7 @@ test("the index parser never throws on random entries that are followed by a val
     "a".repeat(64),
   );
   let reached = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(piece, { maxLength: 20 }), (pieces) => {
       const body = Buffer.from(`/\n${pieces.join("")}\n`);
       const footer = Buffer.from(digestBytes("blake2b/256", body)).toString("hex");
@@ -278,8 +278,8 @@ test("the index parser never throws on random entries that are followed by a val
   expect(reached).toBeGreaterThan(10);
 });
 
-test("file names in an index round-trip through escaping, and non-canonical escapes are rejected", () => {
-  fc.assert(
+test("file names in an index round-trip through escaping, and non-canonical escapes are rejected", async () => {
+  await fc.assert(
     fc.property(fc.uint8Array(), (bytes) => {
       const text = escapeBytes(byteString(bytes));
       expect(unescapeBytes(Buffer.from(text, "latin1"))).toBe(byteString(bytes));

@@ -1,14 +1,14 @@
 /** Tests incremental printing, which copies unchanged lines from the text of the previous index. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { overlayWithRanges } from "../../../../../../kernel/core/index/trees/overlay.ts";
 import { printIndexWithoutFooter } from "../../../../../../kernel/core/index/format/print.ts";
 import { findCommonRanges } from "../../../../../../kernel/core/index/trees/common-ranges.ts";
 import { anyTree, indexOf } from "../../../tree-fixtures.ts";
 
-test("printing an index gives the same text whether or not it reuses unchanged lines of the previous index", () => {
+test("printing an index gives the same text whether or not it reuses unchanged lines of the previous index", async () => {
   const leaf = { size: 40_000, mark: 9, executable: false };
-  fc.assert(
+  await fc.assert(
     fc.property(anyTree, anyTree, (one, two) => {
       const before = indexOf(one);
       const { text } = printIndexWithoutFooter(before);

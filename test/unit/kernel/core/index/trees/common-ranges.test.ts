@@ -1,5 +1,5 @@
 /** Tests the ranges of entries that two indexes have in common, against a reference that compares entry by entry. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import type { IndexBody } from "../../../../../../kernel/core/index/builder.ts";
 import {
@@ -22,8 +22,8 @@ function previousEntryOf(ranges: readonly CommonRange[], entry: number): number 
   return range === undefined ? -1 : range.before + entry - range.after;
 }
 
-test("`findCommonRanges` covers exactly the entries that are identical in two indexes", () => {
-  fc.assert(
+test("`findCommonRanges` covers exactly the entries that are identical in two indexes", async () => {
+  await fc.assert(
     fc.property(anyTree, anyTree, fc.nat(5), (one, two, left) => {
       const [before, after] = [indexOf(one), indexOf(mixTrees(one, two, left))];
       const [old, own] = [linesOf(before), linesOf(after)];
@@ -48,8 +48,8 @@ test("`findCommonRanges` follows index order, in which the contents of `/a` come
   ]);
 });
 
-test("composing the common ranges of indexes A and B with those of B and C covers the entries that all three share", () => {
-  fc.assert(
+test("composing the common ranges of indexes A and B with those of B and C covers the entries that all three share", async () => {
+  await fc.assert(
     fc.property(anyTree, anyTree, anyTree, fc.nat(5), (one, two, three, left) => {
       const between = mixTrees(one, two, left);
       const [first, second, third] = [

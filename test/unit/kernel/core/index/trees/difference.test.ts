@@ -1,5 +1,5 @@
 /** Tests the tree diff against a simple reference implementation, and the audit findings that are derived from it. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import {
   type AuditExpectation,
@@ -15,8 +15,8 @@ import { utf8Encode } from "../../../../../../kernel/core/base/text.ts";
 import { digestBytes } from "../../../../../support/reference-hashes.ts";
 import { anyTree, indexOf, type TestTree } from "../../../tree-fixtures.ts";
 
-test("reports each difference between two trees exactly once", () => {
-  fc.assert(
+test("reports each difference between two trees exactly once", async () => {
+  await fc.assert(
     fc.property(anyTree, anyTree, (one, two) => {
       const [a, b] = [indexOf(one), indexOf(two)];
       const reported = differencesBetween(a, b).map(({ kind, path }) => `${kind} ${path}`);

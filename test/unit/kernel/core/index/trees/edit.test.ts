@@ -1,5 +1,5 @@
 /** Tests index edits against a reference model over a map of paths, and checks which edits are rejected. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { applyEdits, type TreeEdit } from "../../../../../../kernel/core/index/trees/edit.ts";
 import { parseIndex } from "../../../../../../kernel/core/index/format/parse.ts";
@@ -87,9 +87,9 @@ const anyEdit: fc.Arbitrary<TreeEdit> = fc.oneof(
   fc.record({ kind: fc.constant("set_exec" as const), path, executable }),
 );
 
-test("`applyEdits` produces the same tree and rejects the same edits as a reference model, for any sequence of edits", () => {
+test("`applyEdits` produces the same tree and rejects the same edits as a reference model, for any sequence of edits", async () => {
   let applied = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(anyTree, fc.array(anyEdit, { maxLength: 6 }), (tree, candidates) => {
       const model = modelOf(tree);
       // Check that each invalid edit is rejected, then drop it so that later edits are still exercised.

@@ -1,5 +1,5 @@
 /** Tests overlaying one index on another, and detecting entries that prevent a file from being placed at a path. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import {
   addDirectory,
@@ -59,8 +59,8 @@ const tree = fc.dictionary(
   fc.constantFrom(-1, 0, 1, 32_768, 40_000),
 );
 
-test("overlaying one index on another yields each path once, in index order, with the upper index winning", () => {
-  fc.assert(
+test("overlaying one index on another yields each path once, in index order, with the upper index winning", async () => {
+  await fc.assert(
     fc.property(tree, tree, (lower, upper) => {
       const both = overlay(indexOf(lower, 1), indexOf(upper, 2));
       const wanted = indexOf({ ...lower, ...upper }, 1);

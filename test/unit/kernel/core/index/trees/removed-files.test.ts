@@ -1,5 +1,5 @@
 /** Tests the count of removed files against a reference that compares sets of paths. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { entryOf } from "../../../../../../kernel/core/index/accessors.ts";
 import type { IndexBody } from "../../../../../../kernel/core/index/builder.ts";
@@ -13,8 +13,8 @@ function filesOf(index: IndexBody): readonly string[] {
   return entries.filter(({ kind }) => kind !== "directory").map(({ path }) => path);
 }
 
-test("counts the files and links that only the older tree has, with any subset of the common ranges", () => {
-  fc.assert(
+test("counts the files and links that only the older tree has, with any subset of the common ranges", async () => {
+  await fc.assert(
     fc.property(anyTree, anyTree, fc.nat(5), (one, two, left) => {
       const [before, after] = [indexOf(one), indexOf(mixTrees(one, two, left))];
       const expected = filesOf(before).filter((path) => !filesOf(after).includes(path)).length;

@@ -1,7 +1,7 @@
 /**
  * Tests the three-way merge of trees against algebraic laws and a reference implementation that merges path by path.
  */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import type { IndexBody } from "../../../../../../kernel/core/index/builder.ts";
 import { applyEdits, type TreeEdit } from "../../../../../../kernel/core/index/trees/edit.ts";
@@ -28,7 +28,7 @@ const anyIndex: fc.Arbitrary<IndexBody> = fc
 
 /** Generates a base tree and two modified versions that keep most of its entries. */
 const anyVersions = fc
-  .tuple(anyTree, fc.tuple(anyTree, anyTree), fc.infiniteStream(fc.nat(9)))
+  .tuple(anyTree, fc.tuple(anyTree, anyTree), fc.iterator(fc.nat(9)))
   .map(([base, changes, draws]) => {
     const next = (): number => draws.next().value ?? 0;
     return [base, ...changes.map((change) => mutateTree(base, change, next))].map(indexOf);
@@ -96,9 +96,9 @@ function referenceMerge(base: TreeModel, own: TreeModel, theirs: TreeModel): Tre
   return conflicts.size > 0 ? conflicts : out;
 }
 
-test("the three-way tree merge produces the same tree or conflicts as a reference implementation that merges path by path", () => {
+test("the three-way tree merge produces the same tree or conflicts as a reference implementation that merges path by path", async () => {
   const seen = { merged: 0, conflicts: 0, both: 0 };
-  fc.assert(
+  await fc.assert(
     fc.property(anyMergeInput, ([base, own, theirs]) => {
       const result = mergeTrees(base, own, theirs);
       const wanted = referenceMerge(modelOf(base), modelOf(own), modelOf(theirs));
@@ -122,8 +122,8 @@ test("the three-way tree merge produces the same tree or conflicts as a referenc
   expect(seen.both).toBeGreaterThan(200);
 });
 
-test("the three-way tree merge gives the same result when the local and remote sides are swapped", () => {
-  fc.assert(
+test("the three-way tree merge gives the same result when the local and remote sides are swapped", async () => {
+  await fc.assert(
     fc.property(anyMergeInput, ([base, own, theirs]) => {
       expect(mergeTrees(base, own, theirs)).toEqual(mergeTrees(base, theirs, own));
     }),
@@ -131,8 +131,8 @@ test("the three-way tree merge gives the same result when the local and remote s
   );
 });
 
-test("the three-way tree merge returns the changed tree when only one side changed or both made the same change", () => {
-  fc.assert(
+test("the three-way tree merge returns the changed tree when only one side changed or both made the same change", async () => {
+  await fc.assert(
     fc.property(anyMergeInput, ([base, own]) => {
       expect(mergeTrees(base, base, own)).toEqual({ ok: true, tree: own });
       expect(mergeTrees(base, own, base)).toEqual({ ok: true, tree: own });
@@ -183,8 +183,8 @@ test("combines a content change from one side with an exec bit change from the o
 
 const indexesOf = (trees: readonly TestTree[]): readonly IndexBody[] => trees.map(indexOf);
 
-test("the three-way tree merge does not mistake our own earlier upload for a remote change", () => {
-  fc.assert(
+test("the three-way tree merge does not mistake our own earlier upload for a remote change", async () => {
+  await fc.assert(
     fc.property(anyMergeInput, anyIndex, ([base, sent, own], theirs) => {
       for (const wasCommitted of [false, true])
         expect(mergeTrees(base, own, sent, [{ tree: sent, wasCommitted }])).toEqual({ ok: true, tree: own });

@@ -1,7 +1,7 @@
 /** Tests the CBOR codec against protocol vectors, hostile input and an independent decoder. */
 import { readFileSync } from "node:fs";
 import { decode as strictDecode } from "cborg";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { HEADROOM_BYTES, withHeadroom } from "../../../../../../kernel/core/base/headroom.ts";
 import {
@@ -144,9 +144,9 @@ test.each(
   expect(decodeCbor(bytes(hex), "refuse")).toMatchObject({ ok: true });
 });
 
-test("decodes an indefinite-length string as the concatenation of its chunks", () => {
+test("decodes an indefinite-length string as the concatenation of its chunks", async () => {
   const chunks = fc.array(fc.array(fc.uint8Array({ maxLength: 60 }), { maxLength: 4 }), { maxLength: 4 });
-  fc.assert(
+  await fc.assert(
     fc.property(chunks, (strings) => {
       const open = strings.map((parts) =>
         Buffer.concat([bytes("5f"), ...parts.map((part) => encodeCbor(part)), bytes("ff")]),
@@ -169,7 +169,7 @@ function referenceDecode(input: Uint8Array): { readonly value: unknown } | null 
   }
 }
 
-test("never throws on random bytes, and agrees with an independent decoder on accepted input", () => {
+test("never throws on random bytes, and agrees with an independent decoder on accepted input", async () => {
   const item = fc.oneof(
     fc.uint8Array({ maxLength: 40 }),
     fc.constant(bytes("7fff")),
@@ -191,7 +191,7 @@ test("never throws on random bytes, and agrees with an independent decoder on ac
       .value.map((value) => encodeCbor(value as Cbor)),
   );
   let compared = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(item, (input) => {
       const decoded = decodeCbor(input, "refuse");
       if (!decoded.ok) return;

@@ -1,6 +1,6 @@
 /** Tests the state file format, and the digests of listings and config lists, against the compatibility vectors. */
 import { readFileSync } from "node:fs";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import type { ImageId, VPath } from "../../../../../../kernel/core/model/ids.ts";
 import { decodeCbor, encodeCbor } from "../../../../../../kernel/core/wire/cbor/codec.ts";
@@ -105,7 +105,7 @@ test.each(hashes.your_config_hash_in_gossip)(
   },
 );
 
-test("encodes any listing exactly as the generic CBOR encoder does", () => {
+test("encodes any listing exactly as the generic CBOR encoder does", async () => {
   const signature = fc.record({
     timestamp: fc.oneof(
       fc.constantFrom(0, 23, 24, 255, 256, 65_535, 65_536, 2 ** 32 - 1, 2 ** 32, Number.MAX_SAFE_INTEGER),
@@ -120,7 +120,7 @@ test("encodes any listing exactly as the generic CBOR encoder does", () => {
     fc.constantFrom("a", "a\u{10000}", "a\uffff"),
   );
   const listings = fc.uniqueArray(fc.tuple(name, state), { selector: ([key]) => key, maxLength: 30 });
-  fc.assert(
+  await fc.assert(
     fc.property(listings, (listing) => {
       const sorted = listing.toSorted(([a], [b]) => Buffer.compare(Buffer.from(a), Buffer.from(b)));
       const map = new Map(

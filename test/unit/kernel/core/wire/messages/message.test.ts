@@ -4,7 +4,7 @@
 import { readFileSync } from "node:fs";
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import type { ImageId, MachineId, VPath } from "../../../../../../kernel/core/model/ids.ts";
 import { decodeFrame, encodeFrame } from "../../../../../../kernel/core/wire/messages/frame-codec.ts";
@@ -148,7 +148,7 @@ test("rejects an upload with more than 16 signatures", () => {
   });
 });
 
-test("never throws on a corrupted or truncated message", () => {
+test("never throws on a corrupted or truncated message", async () => {
   const corrupted = fc
     .tuple(fc.constantFrom(...wire.messages, ...gossip.packets), fc.nat(), fc.nat(255), fc.nat(255))
     .map(([{ hex }, at, value, cut]) => {
@@ -157,7 +157,7 @@ test("never throws on a corrupted or truncated message", () => {
       return cut < 200 ? changed : changed.slice(0, at % changed.length);
     });
   let read = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(corrupted, (input) => {
       if (decodeFrame(input).ok) read += 1;
       if (decodePacket(input).ok) read += 1;

@@ -2,7 +2,7 @@
  * Tests the packet cache, which skips decoding a message that it has seen before and must return the same result as the
  * decoder.
  */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { FEATURES } from "../../../../../../kernel/core/features/feature.ts";
 import type { Digest, ImageId } from "../../../../../../kernel/core/model/ids.ts";
@@ -24,7 +24,7 @@ const MESSAGES = [
 
 const digest = fc.uint8Array({ minLength: 32, maxLength: 32 }).map((bytes) => toHex(bytes) as Digest);
 
-test("the gossip packet cache returns the same result as uncached decoding, even for corrupted or truncated packets", () => {
+test("the gossip packet cache returns the same result as uncached decoding, even for corrupted or truncated packets", async () => {
   const packet = fc
     .record({
       machine: fc.integer({ min: 0, max: 3 }).map(machineOf),
@@ -52,7 +52,7 @@ test("the gossip packet cache returns the same result as uncached decoding, even
     fc.uint8Array({ maxLength: 3 }).map((more) => (bytes: Uint8Array) => Uint8Array.of(...bytes, ...more)),
   );
   let accepted = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(fc.tuple(packet, change), { maxLength: 8 }), (all) => {
       for (const [bytes, changed] of all) {
         const sent = changed(bytes);

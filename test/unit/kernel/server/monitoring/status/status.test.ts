@@ -1,5 +1,5 @@
 /** Tests status page routing, RFC 3339 timestamps, and the parser for another server's `/base-dirs/` page. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { BASES_MAX } from "../../../../../../kernel/reconciliation/catalog.ts";
 import { BASES_PAGE_BYTES_MAX } from "../../../../../../kernel/boundary/status/status-page-parser.ts";
@@ -26,8 +26,8 @@ const config = {
   limits: DEFAULT_LIMITS,
 };
 
-test("formats timestamps as Date.toISOString does, and tolerates years beyond 9999", () => {
-  fc.assert(
+test("formats timestamps as Date.toISOString does, and tolerates years beyond 9999", async () => {
+  await fc.assert(
     fc.property(fc.integer({ min: 0, max: 253_402_300_799_999 }), (ms) => {
       expect(rfc3339(ms)).toBe(new Date(ms).toISOString());
       expect(parseRfc3339(rfc3339(ms))).toBe(ms);

@@ -66,9 +66,9 @@ const arbitraryRules = fc.record({
   keepRecentMs: fc.integer({ min: 0, max: 60 }),
 });
 
-test("retention keeps the newest images up to its limits and every image on the keep list, regardless of input order", () => {
+test("retention keeps the newest images up to its limits and every image on the keep list, regardless of input order", async () => {
   const given = fc.tuple(arbitraryImages, fc.func(fc.boolean()), arbitraryRules);
-  fc.assert(
+  await fc.assert(
     fc.property(given, ([images, listed, rules]) => {
       const retained = selectImagesToKeep(images, listed, rules, NOW);
       expect([...selectImagesToKeep(images.toReversed(), listed, rules, NOW)].toSorted()).toEqual(
