@@ -10,10 +10,6 @@ concurrency:
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 jobs:
   test:
-    strategy:
-      fail-fast: false
-      matrix:
-        node: [20, 24] # The oldest supported version, and the one that releases contain.
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     steps:
@@ -22,12 +18,16 @@ jobs:
           fetch-depth: 0 # The compatibility tests build earlier releases from the history.
       - uses: actions/setup-node@v7
         with:
-          node-version: ${{ matrix.node }}
+          node-version: 26
           check-latest: true
           cache: npm
       - run: .ci/run
-      - if: matrix.node == 24
-        run: packaging/release/smoke-test.sh "$(npm run --silent executable -- "$RUNNER_TEMP")"
+      - run: packaging/release/smoke-test.sh "$(npm run --silent executable -- "$RUNNER_TEMP")"
+      # Installations of earlier releases keep working on the oldest Node.js that those supported.
+      - uses: actions/setup-node@v7
+        with:
+          node-version: "20.19"
+      - run: npm start
   # Servers need Linux with glibc, so these jobs build the package and run only the client's own tests.
   client:
     strategy:
@@ -36,7 +36,7 @@ jobs:
         include:
           - { name: macOS, runner: macos-15 }
           - { name: Windows, runner: windows-2022 }
-          - { name: Alpine, runner: ubuntu-24.04, container: "node:20-alpine" }
+          - { name: Alpine, runner: ubuntu-24.04, container: "node:26-alpine" }
     name: client (${{ matrix.name }})
     runs-on: ${{ matrix.runner }}
     container: ${{ matrix.container }}
@@ -46,7 +46,7 @@ jobs:
       - if: ${{ !matrix.container }}
         uses: actions/setup-node@v7
         with:
-          node-version: 20
+          node-version: 26
           cache: npm
       - run: npm ci
       - run: npm run test:client

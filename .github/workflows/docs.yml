@@ -25,7 +25,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v7
         with:
-          node-version: 24
+          node-version: 26
       - run: npm ci --ignore-scripts && npm ci --ignore-scripts --prefix docs
       - run: npx --no-install tsc -p docs/.vitepress
       - run: npm run build --prefix docs
@@ -47,7 +47,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v7
         with:
-          node-version: 24
+          node-version: 26
       - run: npm ci --ignore-scripts && npm run build
       - uses: actions/download-artifact@v8
         with:

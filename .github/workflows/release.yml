@@ -30,7 +30,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v7
         with:
-          node-version: 24
+          node-version: 24 # Node.js 26 needs libatomic.so.1, which minimal servers do not have.
           check-latest: true # The release bundles this Node.js.
           package-manager-cache: false
       - run: command -v podman || { sudo apt-get update && sudo apt-get install --yes podman; }

@@ -148,12 +148,7 @@ export type DiskSpace = {
   readonly refusal?: { readonly code: FsCode; readonly detail: string };
 };
 export type OperatorFiles =
-  | "configuration"
-  | "keys"
-  | "peers"
-  | "cluster key"
-  | "page tokens"
-  | "certificate";
+  "configuration" | "keys" | "peers" | "cluster key" | "page tokens" | "certificate";
 /** `host` was refused because its own address, or all addresses together, already had `max` connections. */
 export type ConnectionRefusal = {
   readonly host: string;

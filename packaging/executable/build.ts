@@ -113,15 +113,17 @@ function buildExecutable(directory: string, nodeFile: string): string {
   rmSync(file, { force: true }); // A running executable cannot be overwritten.
   writeFileSync(file, executable, { mode: 0o755 });
   if (target.isNative) checkExecutable(resolve(file));
-  if (libraries.includes("libatomic1")) warn("needs libatomic.so.1, which minimal systems do not have");
-  if (!binary.includes("execArgvExtension")) warn("obeys NODE_OPTIONS, and runs any code that it names");
+  if (libraries.includes("libatomic1"))
+    warn(
+      "needs libatomic.so.1, which minimal systems do not have: install it on each server (libatomic1 on Debian), or build with the latest Node.js 24",
+    );
+  if (!binary.includes("execArgvExtension"))
+    warn("obeys NODE_OPTIONS, and runs any code that it names: upgrade Node.js");
   return file;
 }
 
 function warn(problem: string): void {
-  process.stderr.write(
-    `warning: with Node.js ${process.versions.node}, the executable ${problem}: build it with the latest Node.js 24\n`,
-  );
+  process.stderr.write(`warning: with Node.js ${process.versions.node}, the executable ${problem}\n`);
 }
 
 runBuildCommand(HELP, (directory, { node = process.execPath }) => buildExecutable(directory, node), ["node"]);

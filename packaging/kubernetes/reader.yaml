@@ -64,7 +64,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: reader
-          image: docker.io/library/node:24-trixie-slim
+          image: docker.io/library/node:26-trixie-slim
           command:
             - node
             - -e

@@ -27,7 +27,7 @@ jobs:
       - uses: actions/checkout@v7
       - uses: actions/setup-node@v7
         with:
-          node-version: 24
+          node-version: 26
       - run: npm ci && npm run build # writes ./build
       # An artifact alone would lose executable bits, symbolic links and hidden files.
       - run: tar -cf build.tar -C build .

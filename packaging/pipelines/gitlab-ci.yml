@@ -16,7 +16,7 @@
 # The build runs the scripts of every dependency, so it is a separate job, outside the environment that has the deploy key.
 build:
   stage: build
-  image: node:24
+  image: node:26
   rules:
     - if: $CI_COMMIT_BRANCH == $CI_DEFAULT_BRANCH
   script:
@@ -26,7 +26,7 @@ build:
 
 deploy:
   stage: deploy
-  image: node:24
+  image: node:26
   environment: production
   variables:
     CIRUELA_CLUSTER: "" # empty uses the fingerprint in ciruela.yaml; a project variable takes precedence

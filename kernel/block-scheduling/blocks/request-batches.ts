@@ -78,7 +78,7 @@ export function requestBatch(
   const gapMax = isLong ? RUN_GAP_SLOTS_MAX : 0;
   const batch: number[] = [];
   let bytesLeft = Math.max(BLOCKS_RESPONSE_BYTES_MAX, batchSize * CREDIT_UNIT_BYTES);
-  for (let next: number | null = chosen; next !== null && bytesLeft >= lengthOf(next); ) {
+  for (let next: number | null = chosen; next !== null && bytesLeft >= lengthOf(next);) {
     const piece = pieceOf?.(blocks[next] ?? 0);
     const isInRun = (slot: number): boolean => isOpen(slot) && pieceOf?.(blocks[slot] ?? 0) === piece;
     const before = batch.length;
@@ -123,7 +123,7 @@ function gatherLongPiece(
     : BLOCKS_RESPONSE_BYTES_MAX;
   const batch: number[] = [];
   let bytes = 0;
-  for (let next: number | null = chosen; next !== null && isOpen(next); ) {
+  for (let next: number | null = chosen; next !== null && isOpen(next);) {
     const first = Math.floor((download.blocks[next] ?? 0) / pieceBlocks) * pieceBlocks;
     for (let block = first; block < first + pieceBlocks; block++) {
       const slot = slotOf(download, block);

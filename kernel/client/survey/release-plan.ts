@@ -353,13 +353,7 @@ export function chooseRollbackTarget<Version extends VersionSummary>(
 }
 
 export type SkipCause =
-  | "deleted"
-  | "rejected"
-  | "cancelled"
-  | "unverified"
-  | "revoked"
-  | "after_failed"
-  | "untrusted";
+  "deleted" | "rejected" | "cancelled" | "unverified" | "revoked" | "after_failed" | "untrusted";
 
 /** Returns the versions that `chooseRollbackTarget` skipped to reach `target`, newest first, each with the cause. */
 export function findSkippedVersions(

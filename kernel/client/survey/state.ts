@@ -243,8 +243,7 @@ export type SilentPeerReport = {
 };
 
 export type SurveyOperation =
-  | { readonly kind: "resolve"; readonly name: string; readonly isDiscovered: boolean }
-  | SurveyPageRequest;
+  { readonly kind: "resolve"; readonly name: string; readonly isDiscovered: boolean } | SurveyPageRequest;
 
 export type SurveyPageRequest = {
   readonly kind: "pages";

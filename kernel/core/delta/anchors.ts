@@ -71,7 +71,7 @@ export function anchorKeyOf(fingerprint: number, segment: number): number {
 export function findSegment(keys: Float64Array, fingerprint: number, near: number): number | null {
   const wanted = anchorKeyOf(fingerprint, near);
   let low = 0;
-  for (let high = keys.length; low < high; ) {
+  for (let high = keys.length; low < high;) {
     const middle = (low + high) >> 1;
     if ((keys[middle] ?? 0) < wanted) low = middle + 1;
     else high = middle;

@@ -64,13 +64,13 @@ export function encodeRanges(ranges: readonly BlockRange[]): Uint8Array {
 export function decodeRanges(bytes: Uint8Array): readonly BlockRange[] | null {
   const ranges: BlockRange[] = [];
   const cursor = { bytes, at: 0 };
-  for (let position = 0; cursor.at < bytes.length; ) {
+  for (let position = 0; cursor.at < bytes.length;) {
     const skipped = readVarint(cursor);
     const units = readVarint(cursor);
     if (skipped === null || units === null || units === 0) return null;
     if (skipped === 0 && ranges.length > 0) return null; // Adjacent runs must be merged.
     position += skipped;
-    for (const last = position + units; position < last; ) {
+    for (const last = position + units; position < last;) {
       const block = Math.floor(position / UNITS_PER_BLOCK);
       if (block >= BLOCKS_MAX || ranges.length >= RANGES_MAX) return null;
       const base = block * UNITS_PER_BLOCK;

@@ -86,7 +86,7 @@ export function sameContent(a: IndexBody, entry: number, b: IndexBody, other: nu
   if (sizeOf(a, entry) !== sizeOf(b, other)) return false;
   // Creating two views would cost more than comparing the hash of a small file.
   const end = firstBlockOf(a, entry + 1) * 32;
-  for (let at = firstBlockOf(a, entry) * 32, from = firstBlockOf(b, other) * 32; at < end; )
+  for (let at = firstBlockOf(a, entry) * 32, from = firstBlockOf(b, other) * 32; at < end;)
     if (a.hashes[at++] !== b.hashes[from++]) return false;
   return true;
 }

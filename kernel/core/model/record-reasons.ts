@@ -12,10 +12,7 @@ export type PolicyReason = ApprovalReason | "record_missing" | "wrong_environmen
 /** The codes of a version that a deletion or an expiry has ended. */
 export const REMOVAL_REASONS = ["path_deleted", "path_expired"] as const;
 export type RecordReason =
-  | PolicyReason
-  | "bad_record"
-  | "delete_not_allowed"
-  | (typeof REMOVAL_REASONS)[number];
+  PolicyReason | "bad_record" | "delete_not_allowed" | (typeof REMOVAL_REASONS)[number];
 
 export function needsApproval(reason: string): boolean {
   return (APPROVAL_REASONS as readonly string[]).includes(reason);

@@ -99,8 +99,7 @@ import { beginServiceCheck } from "../releases/hooks/service-checks.ts";
 import { forgetReservation } from "../maintenance/space/space-reservations.ts";
 
 export type DomainEvent =
-  | ChangeEvent
-  | { readonly kind: "rescan_started"; readonly directory: DirectoryConfig };
+  ChangeEvent | { readonly kind: "rescan_started"; readonly directory: DirectoryConfig };
 
 type ChangeEvent =
   /** A download was committed, and its image is now live, unless another program has changed the tree since the switch (`isOther`). */

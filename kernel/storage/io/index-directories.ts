@@ -40,7 +40,7 @@ export function rootDirectoryOf(index: PackedIndex): IndexDirectory {
 export function subdirectoriesIn(directory: IndexDirectory): readonly IndexSubdirectory[] {
   const { index } = directory;
   const subdirectories: IndexSubdirectory[] = [];
-  for (let entry = directory.end; entry < directory.endBelow; ) {
+  for (let entry = directory.end; entry < directory.endBelow;) {
     const directoryNumber = index.directoryOf[entry] ?? 0;
     const start = (index.directoryStarts[directoryNumber] ?? 0) + directory.prefix.length;
     const name = toFileName(

@@ -10,8 +10,7 @@ import type { IndexBody } from "../../core/index/builder.ts";
 const LINKS_FOLLOWED_MAX = 40;
 
 export type TreeEntry =
-  | { readonly kind: "file" | "directory" }
-  | { readonly kind: "link"; readonly target: string };
+  { readonly kind: "file" | "directory" } | { readonly kind: "link"; readonly target: string };
 
 /** Returns the entry at a path that starts with a slash and passes through no link, or null if there is none. */
 export type TreeLookup = (path: string) => TreeEntry | null;

@@ -160,7 +160,7 @@ export function queueUnchangedBefore(
   const from = name === null ? same.length : compared.processed;
   const low = partitionPoint(from, same.length, (at) => compareName(tree, entry + at, name ?? "") < 0);
   const some = same.subarray(0, low);
-  for (let first = some.indexOf(1, compared.processed); first >= 0; ) {
+  for (let first = some.indexOf(1, compared.processed); first >= 0;) {
     const gap = some.indexOf(0, first);
     const end = gap < 0 ? low : gap;
     queueCachedRange(merge, entry + first, entry + end);

@@ -80,9 +80,7 @@ type DigestPass = {
 
 type DigestRange = Pick<DiskRequest<"digest_files">, "from" | "to" | "part">;
 export type ScanStep =
-  | { readonly kind: "walk" }
-  | { readonly kind: "verify" }
-  | ({ readonly kind: "digest" } & DigestRange);
+  { readonly kind: "walk" } | { readonly kind: "verify" } | ({ readonly kind: "digest" } & DigestRange);
 export type ScanRequest = { readonly step: ScanStep; readonly request: DiskRequest };
 
 /** Reports that `file` changed during a scan, and that attempt number `attempt` of `attempts` will follow. */

@@ -351,7 +351,7 @@ export function* digestFiles(request: DigestFilesRequest): StorageRoutine<Uint8A
   const { tree, from, to, found, stamps } = request;
   const top = yield* repinRoot(request.root);
   const parts: Uint8Array[] = [];
-  for (let at = from; at < to; ) {
+  for (let at = from; at < to;) {
     at = found?.indexOf(0, at) ?? at;
     if (at < 0 || at >= to) break;
     const small = selectSmallFiles(tree, at, to, found);

@@ -79,7 +79,7 @@ export function* verifySource(request: VerifyRequest, precompose?: Precompose): 
   };
   try {
     for (const { first, end } of rangesToVerify(request))
-      for (let from = first; from < end; ) {
+      for (let from = first; from < end;) {
         const directoryEnd = entryOfDirectory(tree, (tree.directoryOf[from] ?? 0) + 1);
         const to = Math.min(end, directoryEnd, from + STATS_PER_CHECKPOINT);
         yield* verifyRange(verification, from, to);
@@ -110,7 +110,7 @@ function* verifyRange(verification: Verification, from: number, to: number): Sto
     stamps: observed.stamps.subarray(from * FINGERPRINT_WORDS, to * FINGERPRINT_WORDS),
     plain: ANY_MODE,
   });
-  for (let entry = nextSuspect(observed.flags, same, from, from); entry < to; ) {
+  for (let entry = nextSuspect(observed.flags, same, from, from); entry < to;) {
     const suspect = pathOf(tree, entry);
     if (!(yield* withSourceEntry(suspect, isUnchangedOnReread(verification, dir, entry))))
       refuse("source_changed", suspect);

@@ -38,7 +38,7 @@ function* readByDirectories(
   // Several batches share one buffer, which becomes the response without a copy.
   let all: Uint8Array | undefined;
   let end = 0;
-  for (let at = 0; at < request.files.length; ) {
+  for (let at = 0; at < request.files.length;) {
     const batch = takeDirectoryBatch(request, at);
     at += batch.files.length;
     if (at < request.files.length)

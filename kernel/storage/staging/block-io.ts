@@ -105,7 +105,7 @@ function* writeInCreatedPath(
 function* writeDirectoryBlocks(dir: Handle, all: readonly FilePart[]): StorageRoutine<void> {
   const parts =
     all.length < BATCH_PARTS_MIN ? all : yield* createSmallFiles(dir, all, SENTINEL_MTIME_SECONDS * 1_000);
-  for (let at = 0; at < parts.length; ) {
+  for (let at = 0; at < parts.length;) {
     const from = at;
     const first = parts[from];
     while (at < parts.length && parts[at]?.name === first?.name) at++;

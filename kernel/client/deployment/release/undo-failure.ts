@@ -72,7 +72,7 @@ export function* undoFailedDeployment(
   };
   const hookDeadline = Math.max(command.deadline, (yield* currentTime()) + SETTLE_MS);
   const cancellations: Cancellation[] = [];
-  for (let since = yield* currentTime(), pollMs = POLL_MS; ; ) {
+  for (let since = yield* currentTime(), pollMs = POLL_MS; ;) {
     const { view, history } = yield* observeHistory(run, place);
     if (view.responding.length === 0) return { kind: "unreachable" };
     const serving = holdersOf(view.responding, failed);

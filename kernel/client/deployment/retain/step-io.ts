@@ -94,8 +94,7 @@ export type Deployment = {
 
 /** The result of one round. `again` reads the base at once, and `wait` after a pause. */
 export type Progress =
-  | RetainResult
-  | { readonly kind: "again" | "wait"; readonly servers: readonly SurveyedServer[] };
+  RetainResult | { readonly kind: "again" | "wait"; readonly servers: readonly SurveyedServer[] };
 
 /** Returns the current version, and the responding servers that are configured for its path. */
 export function* observe(

@@ -121,7 +121,7 @@ export function* deployWithRetention(
 function* runSteps(run: Deployment): UpdateRoutine<RetainResult> {
   const { command, settings } = run;
   let servers: readonly SurveyedServer[] = [];
-  for (let pollMs = POLL_MS; ; ) {
+  for (let pollMs = POLL_MS; ;) {
     if ((yield* currentTime()) >= run.assetsDeadline && run.view !== undefined)
       return { kind: "deadline", servers };
     const progress = yield* settings.dropsRetained ? replaceEverything(run) : advance(run);

@@ -259,7 +259,7 @@ function markDepartures(
   };
   // A member has not left if any remaining server lists it. Repeat until the set stops changing, because servers that
   // are removed together still list each other.
-  for (let size = -1; size !== leaving.size; ) {
+  for (let size = -1; size !== leaving.size;) {
     size = leaving.size;
     for (const member of leaving) if (![...member.listers.keys()].every(isLeaving)) leaving.delete(member);
   }

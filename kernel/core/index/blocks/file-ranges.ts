@@ -18,7 +18,7 @@ export type HashedFileRanges = {
 export function fileRangesOf(index: PackedIndex, from: number, end: number): HashedFileRanges {
   const { blockBytes, hashName } = index;
   const pieces: FileRange[] = [];
-  for (let block = from; block < end; ) {
+  for (let block = from; block < end;) {
     const { entry, offset } = locateBlock(index, block);
     const stop = Math.min(firstBlockOf(index, entry + 1), end);
     const length = Math.min(sizeOf(index, entry) - offset, (stop - block) * blockBytes);

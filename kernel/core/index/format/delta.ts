@@ -197,7 +197,7 @@ function findSectionEnd(text: Uint8Array, from: number, maxEnd: number, bits: nu
 function writeChecksum(text: DataView, from: number, end: number, into: DataView, offset: number): void {
   let hashA = 0;
   let hashB = 0;
-  for (let at = from; at < end; ) {
+  for (let at = from; at < end;) {
     const isWord = at + 4 <= end;
     const value = isWord ? text.getInt32(at, true) : text.getUint8(at);
     at += isWord ? 4 : 1;

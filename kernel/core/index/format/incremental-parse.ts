@@ -79,7 +79,7 @@ function parseLines(
   const added: number[] = [];
   let cursor = root.value;
   let [other, entry] = [0, 0]; // offset of a line in the older text, and its entry number
-  for (let at = 0; at < body.length; ) {
+  for (let at = 0; at < body.length;) {
     const end = body.indexOf(LF, at);
     if (end < 0 || (at > 0 && parseLine(body, at, end, cursor, builder) !== null)) return null;
     const newEntry = builder.entryCount - 1;

@@ -191,7 +191,7 @@ export function parseRoot(body: Uint8Array, builder: IndexBuilder): ParseResult<
 function parseBody(body: Uint8Array, builder: IndexBuilder): ParseResult<true> {
   const cursor = parseRoot(body, builder);
   if (!cursor.ok) return cursor;
-  for (let at = 2; at < body.length; ) {
+  for (let at = 2; at < body.length;) {
     const end = body.indexOf(LF, at);
     if (end < 0) return errorResult("index_bad_line");
     const error = parseLine(body, at, end, cursor.value, builder);

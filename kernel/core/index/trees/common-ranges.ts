@@ -32,7 +32,7 @@ export function findCommonRanges(before: IndexBody, after: IndexBody): readonly 
   const [oldHashes, newHashes] = [wordsOf(before.hashes), wordsOf(after.hashes)];
   let last = { before: -1, after: -1, count: 0 };
   let [oldDirectory, newDirectory, directoryOrder] = [-1, -1, 0];
-  for (let old = 0, current = 0; old < before.entryCount && current < after.entryCount; ) {
+  for (let old = 0, current = 0; old < before.entryCount && current < after.entryCount;) {
     if (before.directoryOf[old] !== oldDirectory || after.directoryOf[current] !== newDirectory) {
       oldDirectory = before.directoryOf[old] ?? 0;
       newDirectory = after.directoryOf[current] ?? 0;
@@ -56,7 +56,7 @@ export function composeRanges(
   later: readonly CommonRange[],
 ): readonly CommonRange[] {
   const ranges: CommonRange[] = [];
-  for (let [nth, other] = [0, 0]; nth < earlier.length && other < later.length; ) {
+  for (let [nth, other] = [0, 0]; nth < earlier.length && other < later.length;) {
     const [one, two] = [earlier[nth] as CommonRange, later[other] as CommonRange];
     const first = Math.max(one.after, two.before);
     const end = Math.min(one.after + one.count, two.before + two.count);

@@ -9,7 +9,7 @@ export function selectEntries(index: IndexBody, isSelected: (entry: number) => b
   const isParent = new Uint8Array(index.directoryStarts.length);
   isParent[0] = 1;
   for (let entry = 0; entry < index.entryCount; entry++)
-    for (let at = index.directoryOf[entry] ?? 0; selected[entry] === 1 && isParent[at] === 0; ) {
+    for (let at = index.directoryOf[entry] ?? 0; selected[entry] === 1 && isParent[at] === 0;) {
       isParent[at] = 1;
       const path = directoryPathOf(index, at);
       at = findDirectory(index, path.slice(0, path.lastIndexOf("/")));

@@ -47,7 +47,7 @@ export function splitTree(
 function copySelected(index: IndexBody, selected: Uint8Array): DerivedTree {
   const builder = createBuilder(index.hashName, index.blockBytes);
   const runs: CommonRange[] = [];
-  for (let first = 0; first >= 0; ) {
+  for (let first = 0; first >= 0;) {
     const gap = selected.indexOf(0, first);
     const end = gap < 0 ? selected.length : gap;
     runs.push({ before: first, after: builder.entryCount, count: end - first });

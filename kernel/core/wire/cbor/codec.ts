@@ -22,13 +22,7 @@ const codec = new Encoder(options);
 
 /** The values that can be encoded. Maps are written in insertion order. */
 export type Cbor =
-  | number
-  | boolean
-  | null
-  | string
-  | Uint8Array
-  | readonly Cbor[]
-  | ReadonlyMap<string | Uint8Array, Cbor>;
+  number | boolean | null | string | Uint8Array | readonly Cbor[] | ReadonlyMap<string | Uint8Array, Cbor>;
 
 /** Builds a map with the fields in the order in which they are written. Undefined fields are omitted. */
 export function cborMap(fields: Readonly<Record<string, Cbor | undefined>>): Map<string, Cbor> {

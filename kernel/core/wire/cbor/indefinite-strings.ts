@@ -17,7 +17,7 @@ export function makeStringsDefinite(bytes: Uint8Array): Uint8Array<ArrayBuffer> 
   };
   // A flat loop over the tokens is enough, with no tracking of nesting, because the headers and break codes of arrays
   // and maps are copied unchanged.
-  for (let at = 0; at < bytes.length; ) {
+  for (let at = 0; at < bytes.length;) {
     const head = bytes[at] ?? 0;
     if (head !== 0x5f && head !== 0x7f) {
       const next = endOfToken(bytes, at);

@@ -167,7 +167,7 @@ function startsWithBom(bytes: Uint8Array, start: number, end: number): boolean {
  * section 4).
  */
 function isUtf8(bytes: Uint8Array, start: number, end: number): boolean {
-  for (let at = start; at < end; ) {
+  for (let at = start; at < end;) {
     const lead = bytes[at++] ?? 0;
     if (lead < 0x80) continue;
     const continuationBytes =
