@@ -64,6 +64,7 @@ test.concurrent("commands and dry runs warn when a path starts or stops expiring
   // The path is now permanent, and the previous version is a preview.
   expect(await warningsOf(run("rollback", "-d", "/site/shop", "--json", "--dry-run"))).toEqual([
     "expiry_cancelled",
+    "build_stays_live",
   ]);
   await rowsOf(run("delete", "-d", "/site/shop", "--json"));
   expect((await run("status", "-d", "/site/shop")).stderr).toContain("note: /site/shop was deleted at");

@@ -63,7 +63,7 @@ test.each([
         /the newest signature is at least \S+ ahead of this machine's clock .*: either this clock is slow, or /,
       ),
     });
-    signedAt += 2; // The millisecond in between is reserved for a pre-signed rollback.
+    signedAt += 4; // The milliseconds in between are reserved for a rollback and a final signature.
     const state = readState(stateFile(rig.path("server-1/db"), PATH));
     expect(state?.signatures.map(({ timestamp }) => timestamp)).toEqual([signedAt]);
   },
