@@ -4,6 +4,7 @@ import type { Features } from "../../kernel/core/features/feature.ts";
 import type { DeploymentFields } from "../../kernel/core/model/record.ts";
 import type { ClusterAccess } from "./connection/cluster-access.ts";
 import type { SelectedTarget } from "./project/target.ts";
+import { type BlockSize } from "./input/block-size.ts";
 
 type CommonSettings = {
   readonly access: ClusterAccess;
@@ -29,6 +30,8 @@ export type UploadSettings = CommonSettings &
     readonly cache?: boolean;
     /** If true, deploy the targets of relative links that leave a source. It is absent if the command has no such option. */
     readonly copyOutsideLinks?: boolean;
+    /** The block size of scanned sources. A change to files keeps that of its base. */
+    readonly blockSize?: BlockSize | null;
     /** If true, a conditional change proceeds without the guarantee when no majority of the voters is available. */
     readonly withoutMajority?: boolean;
     /** The record of each upload that has none of its own. */

@@ -186,6 +186,7 @@ export async function serve(options: ServeOptions): Promise<RunningServer> {
     dialler,
     headersFor: (proof) => clusterKeyHeaders(proof, keyring),
     events: {
+      arriving: (conn) => streams.receive({ kind: "arriving", conn }),
       open: (conn, address, side, offer, proof) =>
         streams.receive({
           kind: "conn_open",

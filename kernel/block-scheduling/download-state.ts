@@ -1,6 +1,6 @@
 /** The state of one download, the outputs that it produces, and queries that depend only on that state. */
 import type { PendingUpload } from "../reconciliation/catalog.ts";
-import type { DirectoryConfig, Limits } from "../boundary/config.ts";
+import { type DirectoryConfig, type Limits } from "../boundary/config.ts";
 import type {
   DataAmount,
   DiskRequest,
@@ -32,6 +32,7 @@ import { hasBit } from "../core/base/bitmap.ts";
 import type { Feature, Features } from "../core/features/feature.ts";
 import type { Release } from "../core/model/release.ts";
 import type { OldTreeFate } from "../storage/disk-results.ts";
+import { inSmallBlocks } from "../core/index/block-size.ts";
 
 /**
  * After at least this long without a new block, a download also tries servers that have announced nothing or are in other zones.
@@ -525,4 +526,9 @@ export function slotOf({ blocks }: Download, block: number): number | null {
 /** Returns the version that a download would commit. */
 export function incomingVersionOf({ pending, release }: Download): Download["pending"] {
   return release === undefined ? pending : { ...pending, release };
+}
+
+/** Returns true if the download has enough data to fetch that connections to neighbours pay off. */
+export function isWorthFollowing({ index, blocks }: Download, { followBlocksMin }: Limits): boolean {
+  return index !== null && inSmallBlocks(index, blocks.length) > followBlocksMin;
 }

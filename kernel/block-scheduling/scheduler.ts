@@ -55,6 +55,7 @@ import { decideOnDeltas } from "./deltas/prepare-basis.ts";
 import { isAboutToAbandon, scheduleProbe } from "./sources/source-discovery.ts";
 import { CREDIT_UNIT_BYTES } from "../core/wire/limits.ts";
 import { MASK_WHOLE } from "../core/wire/packets/packet-codec.ts";
+import { inSmallBlocks } from "../core/index/block-size.ts";
 
 /**
  * Base request window across all neighbours, in full-size blocks: enough for 1 Gbit/s at 1 ms latency. It grows by
@@ -280,7 +281,7 @@ function requestBySlice(download: FetchingDownload, isFallback: boolean, view: D
   const inFlightLimit = inFlightLimitOf(download, view);
   const freeBytesMin = view.limits.blocksTogether * CREDIT_UNIT_BYTES;
   if (slots.inFlightBytes > 0 && inFlightLimit - slots.inFlightBytes < freeBytesMin) return;
-  const isSmall = slots.count <= SMALL_DOWNLOAD_BLOCKS;
+  const isSmall = inSmallBlocks(download.index, slots.count) <= SMALL_DOWNLOAD_BLOCKS;
   const isProbingPaced = isSmall || (isAnnouncing(download) && !isAboutToAbandon(download, view));
   for (const slice of slots.order) {
     for (;;) {

@@ -16,6 +16,7 @@ import {
   type FetchingDownload,
   hasSlots,
   hasStored,
+  isWorthFollowing,
 } from "./download-state.ts";
 import { expectedBlocksOf, startLocalCopies } from "./local-copies.ts";
 import { recordStepTime } from "./sources/neighbour-timeout.ts";
@@ -27,6 +28,7 @@ import { duplicateBlockRings } from "../core/index/blocks/duplicate-blocks.ts";
 import type { PackedIndex } from "../core/index/packed.ts";
 import type { DiskRequest } from "../storage/disk-requests.ts";
 import { type DiskResult, type DiskValue, oldTreeFateOf } from "../storage/disk-results.ts";
+import { inSmallBlocks } from "../core/index/block-size.ts";
 
 /**
  * Largest image (256 MB) whose blocks are requested before its stage exists. For a larger image, finding duplicate
@@ -136,12 +138,13 @@ export function handlePreparedStage(
   }
   // Do not report the start of a small download, because it would finish before peers received the report.
   const length = download.blocks.length + (stage.pushedBytes === undefined ? 0 : 1);
-  if (length === 0 || length > SMALL_DOWNLOAD_BLOCKS) view.out.push({ kind: "progress", download });
+  if (length === 0 || inSmallBlocks(index, length) > SMALL_DOWNLOAD_BLOCKS)
+    view.out.push({ kind: "progress", download });
   if (!isOpen) requestNeighbours(download, view);
 }
 
 function requestNeighbours(download: Download, view: DownloadContext): void {
-  download.scheduler.isFollowing = download.blocks.length <= view.limits.followBlocksMin;
+  download.scheduler.isFollowing = !isWorthFollowing(download, view.limits);
   if (!download.scheduler.isFollowing) view.out.push({ kind: "follow", download });
 }
 

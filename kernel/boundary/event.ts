@@ -38,7 +38,7 @@ export type Event =
     }
   /** A complete binary message arrived. The kernel takes ownership of `bytes`. */
   | { readonly kind: "frame"; readonly conn: ConnId; readonly bytes: Uint8Array }
-  /** A large frame is still being received. Delivered to clients about once a second. */
+  /** A large frame is still being received. Delivered about once a second. */
   | { readonly kind: "arriving"; readonly conn: ConnId }
   /** A frame has been handed to the operating system and no longer uses our memory. Delivered in sending order. */
   | { readonly kind: "sent"; readonly conn: ConnId }

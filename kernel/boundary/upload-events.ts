@@ -17,6 +17,9 @@ export type UploaderReport =
       readonly bytes: number;
       readonly bytesTotal: number;
       readonly files: number;
+      /** The rate of hashing and the estimated time left. Both are absent until they have been measured. */
+      readonly bytesPerSecond?: number;
+      readonly remainingMs?: number;
     }
   | {
       readonly type: "scanned";
@@ -150,6 +153,22 @@ export type UploaderReport =
   | ({ readonly type: "added_files"; readonly host: string } & AddedFilesReport & UploadSubject)
   /** The first version of a path is server code, and the server at `host` has no versions directory for it. */
   | ({ readonly type: "code_in_place"; readonly host: Address } & ServerCode & UploadSubject)
+  /** The version replaces one with the other block size, so its large files are transferred and stored again. */
+  | ({ readonly type: "block_size_changed"; readonly blockBytes: number } & UploadSubject)
+  /** The source has `bytes`, which is more than the free space on this many `servers`. `host` has the least. */
+  | ({
+      readonly type: "low_space";
+      readonly host: Address;
+      readonly freeBytes: number;
+      readonly servers: number;
+      readonly bytes: number;
+    } & Omit<UploadSubject, "image">)
+  /** The upload is estimated to need `remainingMs`, but its deadline is in `leftMs`. */
+  | ({
+      readonly type: "deadline_at_risk";
+      readonly remainingMs: number;
+      readonly leftMs: number;
+    } & UploadSubject)
   /** An append succeeds on at most half of the servers, and the others may have another version. */
   | ({ readonly type: "minority"; readonly confirmed: number; readonly total: number } & UploadSubject)
   /** A conditional change proceeds without a reservation, so a concurrent change can erase it, or be erased by it. */

@@ -94,6 +94,8 @@ export type Catalog = {
   readonly sparse: SparseMetadataTable;
   /** The paths whose tree is `unidentified` in `sparse`, which may be too large to search for each probe. */
   readonly unverified: Set<VPath>;
+  /** The paths whose head has large blocks. */
+  readonly largeBlockPaths: Set<VPath>;
   /** Reference count of each image: the number of committed versions and pending uploads that use it. */
   readonly refCounts: Map<ImageId, number>;
 };
@@ -112,6 +114,7 @@ export function createCatalog(): Catalog {
     pendingUploads: 0,
     sparse: new Map(),
     unverified: new Set(),
+    largeBlockPaths: new Set(),
     refCounts: new Map(),
   };
 }
@@ -445,6 +448,8 @@ function store(catalog: Catalog, path: VPath, entry: CatalogEntry): void {
   updateFirstSigned(catalog, path, before?.committed ?? null, entry.committed);
   for (const version of [entry.committed, entry.pending]) adjustRefCount(catalog, version, 1);
   for (const version of [before?.committed, before?.pending]) adjustRefCount(catalog, version ?? null, -1);
+  if (headOf(entry)?.hasLargeBlocks) catalog.largeBlockPaths.add(path);
+  else catalog.largeBlockPaths.delete(path);
   const gone = entry.committed === null && entry.pending === null;
   found.listedBytes += listedBytesOf(name, entry) - listedBytesOf(name, before);
   if (gone) found.entries.delete(name);

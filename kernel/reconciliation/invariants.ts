@@ -2,7 +2,15 @@
 import { assert } from "../core/base/assert.ts";
 import { all, matchesCounts, sum } from "../core/base/iterables.ts";
 import type { ImageId, VPath } from "../core/model/ids.ts";
-import { BASE_ENTRIES_MAX, BASES_MAX, type Catalog, getEntry, IMAGES_MAX, listedBytesOf } from "./catalog.ts";
+import {
+  BASE_ENTRIES_MAX,
+  BASES_MAX,
+  type Catalog,
+  getEntry,
+  IMAGES_MAX,
+  listedBytesOf,
+  headOf,
+} from "./catalog.ts";
 
 export function assertInvariants(catalog: Catalog): void {
   const { bases, sparse } = catalog;
@@ -61,5 +69,12 @@ export function assertInvariants(catalog: Catalog): void {
     catalog.unverified.size === sum(sparse.values(), ({ tree }) => tree === "unidentified") &&
       all(catalog.unverified, (path) => sparse.get(path)?.tree === "unidentified"),
     "the catalog lists its unidentified trees",
+  );
+  assert(
+    catalog.largeBlockPaths.size ===
+      sum(catalog.bases.values(), ({ entries }) =>
+        sum(entries.values(), (each) => headOf(each)?.hasLargeBlocks === true),
+      ) && all(catalog.largeBlockPaths, (path) => headOf(getEntry(catalog, path))?.hasLargeBlocks === true),
+    "the catalog lists its paths with large blocks",
   );
 }

@@ -11,7 +11,8 @@
  * evidence that a server looks for (`server/records/permissions.ts`), and never replaces it.
  */
 import type { ImageId } from "../core/model/ids.ts";
-import { type Version, type VersionRank, provenanceOf } from "./version.ts";
+import { type Version, type VersionRank, withLargeBlocks } from "./version.ts";
+import { provenanceOf } from "../core/wire/signed-state.ts";
 
 type RoleRules = {
   /** The value of `action` in a record. These are wire names. */
@@ -139,11 +140,12 @@ export function withProvenance(
   replaced: VersionRank | null,
 ): Version {
   if (before?.image !== after.image) return after;
-  if (before.timestamp >= after.timestamp) return { ...after, ...provenanceOf(before) };
+  const sized = withLargeBlocks(after, before.hasLargeBlocks === true);
+  if (before.timestamp >= after.timestamp) return { ...sized, ...provenanceOf(before) };
   const signing = { timestamp: before.timestamp, signatures: before.signatures };
   const role = inferRole(after, (timestamp) => (replaced?.timestamp === timestamp ? [replaced.image] : []));
   return {
-    ...after,
+    ...sized,
     ...(before.release && { release: before.release }),
     first: before.first ?? signing,
     ...(ROLES[role].author && { author: before.author ?? signing }),

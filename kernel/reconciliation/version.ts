@@ -9,7 +9,7 @@
  */
 import type { ImageId } from "../core/model/ids.ts";
 import { compareBytes, compareText } from "../core/base/text.ts";
-import type { Provenance, SignedState } from "../core/wire/signed-state.ts";
+import { type Provenance, type SignedState, provenanceOf } from "../core/wire/signed-state.ts";
 
 export type Version = Provenance & {
   /** Signing time, in milliseconds since the Unix epoch. */
@@ -49,8 +49,10 @@ export function stateOf(version: Version): SignedState {
   return { image, signatures: signatures.map((bytes) => ({ timestamp, bytes })), ...provenanceOf(version) };
 }
 
-export function provenanceOf({ first, author, release }: Provenance): Provenance {
-  return { ...(first && { first }), ...(author && { author }), ...(release && { release }) };
+/** Returns the version with the block size that its index has. */
+export function withLargeBlocks<T extends Provenance>(version: T, isLarge: boolean): T {
+  const { hasLargeBlocks: _, ...rest } = version;
+  return { ...rest, ...(isLarge && { hasLargeBlocks: true }) } as T;
 }
 
 /**

@@ -14,7 +14,8 @@
  */
 import { assert } from "../core/base/assert.ts";
 import type { ConnId, MonoMs } from "../core/model/ids.ts";
-import { CREDIT_UNIT_BYTES } from "../core/wire/limits.ts";
+import { CREDIT_UNIT_BYTES, BLOCKS_RESPONSE_BYTES_MAX } from "../core/wire/limits.ts";
+import { LARGE_BLOCK_BYTES } from "../core/index/packed.ts";
 
 /**
  * Maximum number of responses per connection that are being read from disk or waiting to be sent. Ciruela 0.6.12
@@ -52,6 +53,8 @@ export const TRACKED_FRAME_BYTES_MIN = 4_096;
 export const UNSENT_MS_MAX = 20_000;
 /** The slowest supported link speed, in bytes per millisecond (256 kbit/s). */
 const UNSENT_RATE_MIN = 32;
+/** A large block cannot be requested in parts, so it must also pass a link that this many transfers between servers share. */
+const PEER_TRANSFERS_PER_LINK = 8;
 
 type Account<Parked> = {
   readonly isPeer: boolean;
@@ -249,9 +252,12 @@ export function resumeNextParked<Parked>(credit: FlowControl<Parked>): Parked | 
 export function stuckConnections<Parked>(credit: FlowControl<Parked>, now: MonoMs): readonly ConnId[] {
   const found: ConnId[] = [];
   if (credit.peerBytes + credit.unlistedBytes === 0) return found; // no response is in progress on any connection
-  for (const [conn, { unsent, since }] of credit.accounts) {
+  for (const [conn, { unsent, since, isPeer }] of credit.accounts) {
     const [oldest] = unsent;
-    if (oldest !== undefined && now - since >= UNSENT_MS_MAX + oldest / UNSENT_RATE_MIN) found.push(conn);
+    if (oldest === undefined) continue;
+    const isShared = isPeer && oldest > 2 * BLOCKS_RESPONSE_BYTES_MAX;
+    const bytes = isShared ? Math.max(oldest, PEER_TRANSFERS_PER_LINK * LARGE_BLOCK_BYTES) : oldest;
+    if (now - since >= UNSENT_MS_MAX + bytes / UNSENT_RATE_MIN) found.push(conn);
   }
   return found;
 }

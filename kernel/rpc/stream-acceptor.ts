@@ -32,7 +32,7 @@ export { MULTIPLEXED_PAGE_BYTES_MAX, PAGE_TOO_LARGE };
 /** Accepted connections have even IDs, and those of sockets never reach this one. */
 const FIRST_STREAM_ID = 2 ** 48;
 
-export type LinkEvent = Extract<Event, { kind: "conn_open" | "frame" | "conn_closed" }>;
+export type LinkEvent = Extract<Event, { kind: "conn_open" | "frame" | "arriving" | "conn_closed" }>;
 
 export type AcceptorAction =
   /** An event for the node. */
@@ -95,6 +95,8 @@ export function handleLinkEvent(
     return conns.map((conn) => ({ ...event, conn }));
   }
   if (carrier.isClosing) return [];
+  // The frame delays the responses of every stream.
+  if (event.kind === "arriving") return [...carrier.streams.values()].map((conn) => ({ ...event, conn }));
   if (isControlFrame(event.bytes))
     return handleControlMessage(acceptor, carrier, decodeControlFrame(event.bytes), environment);
   const conn = carrier.streams.get(carrier.receiving);

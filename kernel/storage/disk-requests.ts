@@ -175,7 +175,7 @@ type DiskRequestFields = {
    * Reads the text of an index for a peer. `textOnly` rejects an image with a non-UTF-8 path, as in `prepare_stage`.
    * Given the peer's section checksums in `sums`, it returns a delta if that is shorter.
    */
-  read_index: { image: ImageId; textOnly?: true; sums?: Uint8Array };
+  read_index: { image: ImageId; textOnly?: true; smallBlocksOnly?: true; sums?: Uint8Array };
   /**
    * Computes an index delta: the parts of `text` that the receiver is missing, according to the section checksums
    * (`sums`) of its older index.
@@ -422,7 +422,7 @@ type DiskRequestFields = {
    * Lists an uploader's source directory without hashing any files. Hashes are filled in only from the scan cache
    * (`shelf`).
    */
-  walk: { root: RootName; shelf?: ScanCacheLocation; rules?: ExclusionRules };
+  walk: { root: RootName; blockBytes?: number; shelf?: ScanCacheLocation; rules?: ExclusionRules };
   /**
    * Saves a fully hashed tree and its index text to the scan cache, to speed up the next scan of the same source
    * directory.

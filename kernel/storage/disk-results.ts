@@ -53,6 +53,7 @@ export type StorageCode =
   | "index_invalid" // The index failed to parse or verify; the detail has the parser's error code.
   | "index_missing"
   | "index_too_large" // The uploader's tree has more blocks than an index can list.
+  | "index_large_blocks" // The image has large blocks, which the requester does not support.
   | "index_not_text" // The image has a non-UTF-8 path, which not every server supports.
   | "index_name_too_long" // A name in the image is too long for the destination file system.
   | "older_than_present" // The disk has a newer version, whose state file or upload record startup could not read.

@@ -292,12 +292,7 @@ const REQUESTS: { readonly [Kind in DiskRequestKind]: RequestSpec<DiskRequest<Ki
   save_services: row(OWN_FILES, WRITES, saveServices, done),
   mark_clean: row(OWN_FILES, WRITES, writeCleanShutdownMarker, done),
   // Scanning and reading a client's source directory.
-  walk: row(
-    null,
-    READS,
-    (_, { root, shelf, rules }, __, precompose) => walkSource(root, shelf, rules, precompose),
-    tagged("tree"),
-  ),
+  walk: row(null, READS, (_, request, __, precompose) => walkSource(request, precompose), tagged("tree")),
   digest_files: row(
     null,
     READS,

@@ -82,6 +82,8 @@ export const PROBLEM_CODE_MEANINGS: Readonly<Record<ProblemCode, string>> = {
   release_lost: "A change to the files of an older version has replaced a release that this server served.",
   versions_conflict: "A peer has a different version at an append-only path.",
   rollout_stalled: "A rollout is not advancing, because the canary `server` has not passed the version.",
+  large_blocks_unsupported:
+    "A peer is not offered a version, because it does not support [blocks of 1 MiB](block-sizes.md).",
   peer_version_halted: "A peer serves a version whose rollout has failed or was stopped.",
   peer_version_future: "A peer has a version that is dated ahead of this server's clock.",
   peer_version_deleted:

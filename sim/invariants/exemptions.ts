@@ -145,6 +145,11 @@ export const EXEMPTIONS = {
     sentence:
       "A file name in the source is not valid UTF-8, which 0.6.12 cannot store, and a server is unreachable or runs 0.6.12.",
   },
+  large_blocks_unsupported: {
+    ground: "progress",
+    page: "reference/block-sizes.md",
+    sentence: "A server without the `large-blocks` extension keeps its previous version of such a path.",
+  },
   other_levels: {
     ground: "progress",
     page: "reference/problems.md",

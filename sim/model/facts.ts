@@ -16,6 +16,9 @@ import type { SigningKey } from "../scenarios/script/operator-verbs.ts";
 import type { Content } from "../world/disk/content/generated-trees.ts";
 import type { UnitEvent } from "../world/hosts/systemd.ts";
 
+/** The block size of an image, unless an `indexed` fact states another one. */
+export const SMALL_BLOCK_BYTES = 32_768;
+
 /** A version of a path. Two uploads of the same files at different times are different versions. */
 export type Version = { readonly image: string; readonly timestamp: number };
 
@@ -157,6 +160,8 @@ type AtPath = AtHost & { readonly path: string };
 /** The fields of each kind of fact. */
 type FactFields = {
   // What clients do.
+  /** A client has built the index of an image that does not have the default block size. */
+  indexed: { image: string; blockBytes: number };
   signed: { signature: Signature };
   record_signed: { record: SignedStatement };
   /** `isCurrent` is true if the voters have decided a conditional change, and the client knows of no later version. */

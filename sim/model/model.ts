@@ -11,7 +11,15 @@ import { ExemptionLog, type ReportedExemption, type UnreportedExemption } from "
 import { getOrCreate } from "../invariants/tables.ts";
 import type { NodeSpec } from "../runner/protocols/protocol-interface.ts";
 import type { Content } from "../world/disk/content/generated-trees.ts";
-import { imageOf, isOlder, isSame, isSameStatement, isSameTree, newestOf } from "./facts.ts";
+import {
+  imageOf,
+  isOlder,
+  isSame,
+  isSameStatement,
+  isSameTree,
+  newestOf,
+  SMALL_BLOCK_BYTES,
+} from "./facts.ts";
 import type {
   Change,
   Deployment,
@@ -148,6 +156,8 @@ export class Model {
   readonly proposals: Map<string, number> = new Map();
   readonly votersCommands: Fact<"voters_ordered">[] = [];
   readonly exemptions: ExemptionLog = new ExemptionLog();
+  /** The block size of each image that does not have the default one. */
+  readonly blockSizes = new Map<string, number>();
   readonly env: Environment;
   private readonly hosts = new Map<string, HostState>();
 
@@ -175,6 +185,18 @@ export class Model {
   signaturesOf(path: string, of: Version | string): readonly Signature[] {
     const all = this.signatures.get(path) ?? [];
     return all.filter((each) => (typeof of === "string" ? each.image === of : isSame(each, of)));
+  }
+
+  blockBytesOf(image: string): number {
+    return this.blockSizes.get(image) ?? SMALL_BLOCK_BYTES;
+  }
+
+  largestBlockBytes(): number {
+    return Math.max(SMALL_BLOCK_BYTES, ...this.blockSizes.values());
+  }
+
+  hasLargeBlocks(image: string): boolean {
+    return this.blockSizes.has(image);
   }
 
   contentOf(path: string, image: string): Content | null {
@@ -236,6 +258,7 @@ export class Model {
   apply(fact: Fact): void {
     if (fact.kind === "signed")
       getOrCreate(this.signatures, fact.signature.path, () => []).push(fact.signature);
+    else if (fact.kind === "indexed") this.blockSizes.set(fact.image, fact.blockBytes);
     else if (fact.kind === "record_signed")
       getOrCreate(this.statements, fact.record.path, () => []).push(fact.record);
     else if (fact.kind === "outcome_reported") this.outcomes.push(fact.outcome);

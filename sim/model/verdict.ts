@@ -185,5 +185,7 @@ function findLocalObstacle(
     ({ name, isOld }) => isOld === true || !healthy.has(name),
   );
   if (mayHaveOld && !hasOnlyUtf8Names(content)) return "name_not_utf8";
+  if (model.hasLargeBlocks(image) && !config.features.includes("large-blocks"))
+    return "large_blocks_unsupported";
   return isBlocked ? "other_levels" : null;
 }

@@ -105,6 +105,7 @@ const SAMPLES: { readonly [Code in ProblemCode]: readonly [about: string, fields
   approval_revoked: ["approval of /site/a", { image: IMAGE, command: APPROVE }],
   trees_unverified: ["verification of site", { place: "/srv/site", count: 3 }],
   rollout_stalled: ["versions of /site/a", { server: "n2", image: IMAGE }],
+  large_blocks_unsupported: ["versions of /site/a", { servers: ["n2"], count: 1, image: IMAGE }],
   peer_version_halted: ["versions of /site/a", { server: "n2", image: IMAGE }],
   peer_version_future: ["versions of /site/a", { server: "n2", image: IMAGE }],
   peer_version_deleted: ["versions of /site/a", { server: "n2", image: IMAGE }],

@@ -21,6 +21,7 @@ import { DEFAULT_PORT } from "../../client/input/hosts.ts";
 import type { ReadSettings, UploadSettings } from "../../client/settings.ts";
 import { findRetainPatternMistake } from "../../client/input/retain.ts";
 import { EXPIRY_MS_MAX } from "../../client/input/annotations.ts";
+import { BLOCK_SIZE_SYNTAX, parseBlockSize } from "../../client/input/block-size.ts";
 
 /**
  * Declares one command-line setting and the flags that set it. `absent` is its value when the user gives none of the
@@ -385,6 +386,11 @@ export const COPY_OUTSIDE_LINKS_OPTION = flag(
   "--copy-outside-links",
   "treat each relative symbolic link that leaves the local directory as a copy of its target",
 );
+export const BLOCK_SIZE_OPTION = optional(
+  "--block-size <SIZE>",
+  "hash the local files in blocks of 32KiB or 1MiB; large blocks are faster for large files, and need servers that support them (default: auto, which is 32KiB unless the version needs more, from about 53 GB)",
+  optionParser(parseBlockSize, BLOCK_SIZE_SYNTAX),
+);
 export const RETAIN_OPTION = repeated(
   "--retain <PATTERN>",
   "serve the new files that match PATTERN (gitignore syntax) on every server before any server switches, and keep the old ones, so that no page loses its assets",
@@ -415,6 +421,7 @@ export const SOURCE_OPTIONS = {
   exclude: EXCLUDE_OPTION,
   executable: EXECUTABLE_OPTION,
   copyOutsideLinks: COPY_OUTSIDE_LINKS_OPTION,
+  blockSize: BLOCK_SIZE_OPTION,
   allowEmpty: ALLOW_EMPTY_OPTION,
   cache: CACHE_OPTION,
 };

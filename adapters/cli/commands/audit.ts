@@ -52,6 +52,7 @@ import {
   repeated,
   type OptionValues,
   optionParser,
+  BLOCK_SIZE_OPTION,
 } from "../args/options.ts";
 import { isReadAccessDenied, type SurveyedServerAccess } from "../../client/connection/access-denials.ts";
 import { readIndexFile, scanDirectoryIndex } from "../../client/local/local-index.ts";
@@ -100,6 +101,7 @@ const OPTIONS = {
   exclude: EXCLUDE_OPTION,
   executable: EXECUTABLE_OPTION,
   copyOutsideLinks: COPY_OUTSIDE_LINKS_OPTION,
+  blockSize: BLOCK_SIZE_OPTION,
   index: optional("--index <FILE>", "expect the index in this file, such as one saved by --remember"),
   remember: optional(
     "--remember <FILE>",
@@ -247,6 +249,7 @@ async function scanLocalDirectory(
 ): ReturnType<typeof scanDirectoryIndex> {
   const scanned = await scanDirectoryIndex(source, reporter, excludingStorage(command, reporter, false), {
     copyOutsideLinks: command.copyOutsideLinks,
+    blockSize: command.blockSize,
   });
   if (!scanned.ok) return scanned;
   const marker = await planExecutables(

@@ -97,7 +97,11 @@ function reportToJson(
   switch (report.type) {
     case "scan": {
       const { source, bytes, bytesTotal, files } = report;
-      return jsonObject("scan", { done: false, source, bytes, bytes_total: bytesTotal, files });
+      const speed = report.bytesPerSecond !== undefined && {
+        bytes_per_second: report.bytesPerSecond,
+        remaining_ms: report.remainingMs ?? 0,
+      };
+      return jsonObject("scan", { done: false, source, bytes, bytes_total: bytesTotal, files, ...speed });
     }
     case "scanned": {
       const { bytes, closedCount, ...rest } = report;

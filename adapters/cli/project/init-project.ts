@@ -36,7 +36,7 @@ import { type Framework, detectFramework, escapePattern } from "./detect-assets.
 /** The command line of `ciruela init`. Local paths are as the user typed them, and `path` is the destination. */
 type InitCommand = Omit<
   Target,
-  "on-ambiguity" | "source" | "destination" | "retain-for" | "environment" | "git" | "canary"
+  "on-ambiguity" | "source" | "destination" | "retain-for" | "block-size" | "environment" | "git" | "canary"
 > & {
   readonly source: string;
   readonly path: VPath;
@@ -145,6 +145,7 @@ function buildTarget(command: InitCommand, directory: string, file: string): Res
     executable: command.executable,
     retain: command.retain,
     "retain-for": null,
+    "block-size": null,
     environment: null,
     git: null,
     canary: null,
@@ -194,7 +195,7 @@ function extend(
   if (before === undefined) return okResult(addTarget(bytes.toString("utf8"), parsed.project, target));
   const different = TARGET_KEYS.filter(
     (key) =>
-      !["retain-for", "environment", "git", "canary", "on-ambiguity"].includes(key) &&
+      !["retain-for", "block-size", "environment", "git", "canary", "on-ambiguity"].includes(key) &&
       (key !== "retain" || given.retain.length > 0) &&
       (key !== "confirm" || given.confirm !== null || before.confirm !== "auto") &&
       !isDeepStrictEqual(before[key], target[key]),

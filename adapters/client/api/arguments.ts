@@ -22,6 +22,7 @@ import { EXPIRY_MS_MAX } from "../input/annotations.ts";
 import { CiruelaError } from "./error.ts";
 import type { TreeEdit } from "../../../kernel/core/index/trees/edit.ts";
 import type * as api from "./declarations.d.ts";
+import { BLOCK_SIZE_SYNTAX, parseBlockSize } from "../input/block-size.ts";
 
 /** A test for an option's value, and a description of the values that pass it. */
 type Rule = readonly [isValid: (value: unknown) => boolean, expected: string];
@@ -112,6 +113,7 @@ const RULES = {
     executable: TEXTS,
     allowEmpty: BOOLEAN,
     copyOutsideLinks: BOOLEAN,
+    blockSize: parsedBy(parseBlockSize, `one of the strings ${BLOCK_SIZE_SYNTAX}`),
     cache: BOOLEAN,
     git: BOOLEAN,
     rollbackOnFailure: BOOLEAN,

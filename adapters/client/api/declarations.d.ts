@@ -199,6 +199,8 @@ export interface DeployOptions extends DryRunOptions, WriteOptions, ExpiryOption
   readonly allowEmpty?: boolean | undefined;
   /** Deploys the targets of the relative symbolic links that leave `directory`, in place of those links. */
   readonly copyOutsideLinks?: boolean | undefined;
+  /** The size of the blocks in which files are hashed. The default is the target's `block-size`, or else `auto`: the smaller one if the version fits. */
+  readonly blockSize?: "32KiB" | "1MiB" | "auto" | undefined;
   /** Set it to false to read every file of `directory`, even if its size and timestamps are unchanged. */
   readonly cache?: boolean | undefined;
   /**
@@ -454,7 +456,16 @@ export interface Diff {
   readonly to: string;
   readonly changes: readonly {
     /** A `retained` file has left the build but is still served. An `expired` one is no longer retained. */
-    readonly kind: "added" | "removed" | "content" | "mode" | "type" | "target" | "retained" | "expired";
+    readonly kind:
+      | "added"
+      | "removed"
+      | "content"
+      | "mode"
+      | "type"
+      | "target"
+      | "retained"
+      | "expired"
+      | "not compared";
     readonly path: string;
     /** The sizes in the two versions. A size is null where the entry is not a file. */
     readonly oldSize: number | null;

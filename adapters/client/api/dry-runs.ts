@@ -54,6 +54,7 @@ export async function previewSource(
     await scanDirectoryIndex(upload.source, reporter, session.storage, {
       signal: command.access.signal,
       copyOutsideLinks: command.copyOutsideLinks,
+      blockSize: command.blockSize,
     }),
   );
   return previewUpload(

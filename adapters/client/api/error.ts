@@ -11,6 +11,7 @@ const OPTION_BY_FLAG: ReadonlyMap<string, string> = new Map([
   ["--canary", "canary"],
   ["--cluster", "cluster"],
   ["--confirm", "confirm"],
+  ["--block-size", "blockSize"],
   ["--copy-outside-links", "copyOutsideLinks"],
   ["--deadline", "timeoutMs"],
   ["--dir", "path"],

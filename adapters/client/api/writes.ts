@@ -27,6 +27,7 @@ import { previewOf, previewPlan, previewSource, unchanged } from "./dry-runs.ts"
 import { namedFilesOf, withStagedFiles } from "./staged-files.ts";
 import type * as api from "./declarations.d.ts";
 import { warnAboutNamedFiles } from "../local/rewritten-warnings.ts";
+import { parseBlockSize } from "../input/block-size.ts";
 
 export async function deploySource(
   call: Call,
@@ -51,6 +52,7 @@ export async function deploySource(
     rollbackOnFailure: options.rollbackOnFailure === true,
     cache: cache && !isStaged,
     copyOutsideLinks: options.copyOutsideLinks === true,
+    blockSize: parseBlockSize(options.blockSize ?? "") ?? project?.["block-size"] ?? null,
     exclude: patternsArgument(options.exclude),
     executable: [...(project?.executable ?? []), ...patternsArgument(options.executable)],
   };

@@ -63,7 +63,7 @@ export function createBlockStore(
   const pending = new Map<number, Waiter[]>();
   /** Pending blocks that are being read from the disk cache. */
   const readingFromDisk = new Set<number>();
-  const readAhead = createReadAhead(index.blockCount);
+  const readAhead = createReadAhead(index.blockCount, index.blockBytes);
   let isClosed = false;
   let isOffline = false;
   let accessCheckTimer: NodeJS.Timeout | undefined;

@@ -5,6 +5,7 @@ import type { PackedIndex } from "../../../kernel/core/index/packed.ts";
 import { ErrnoError } from "../../process/io/os-error.ts";
 import { NO_TRUST } from "../trust/trusted-keys.ts";
 import type { UploadSettings } from "../settings.ts";
+import { blockLimitOf } from "../../../kernel/core/index/block-size.ts";
 
 const CONCURRENT_BLOCKS_MAX = 64;
 
@@ -34,12 +35,13 @@ export async function copyFromVersion(
   const opened = await openVersion(path, from, NO_TRUST, { text });
   if (!opened.ok) return false;
   const version = opened.value;
+  const batchSize = blockLimitOf(index, CONCURRENT_BLOCKS_MAX);
   try {
     await use(async (file, blocks) => {
       const output = await open(file, "w");
       try {
-        for (let at = 0; at < blocks.length; at += CONCURRENT_BLOCKS_MAX) {
-          const batch = blocks.slice(at, at + CONCURRENT_BLOCKS_MAX);
+        for (let at = 0; at < blocks.length; at += batchSize) {
+          const batch = blocks.slice(at, at + batchSize);
           const all = await Promise.all(batch.map(async (block) => version.read(block, 1, block + 1)));
           for (const [nth, [bytes]] of all.entries())
             if (bytes !== undefined)

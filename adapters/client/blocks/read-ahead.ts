@@ -5,6 +5,9 @@
  * as sequential. The read-ahead window is at most a quarter of the blocks read so far, so an application that reads
  * little causes little extra traffic.
  */
+import { blockLimitOf } from "../../../kernel/core/index/block-size.ts";
+import { BLOCK_BYTES } from "../../../kernel/core/index/packed.ts";
+
 export type ReadAhead = {
   /**
    * Records a read, and returns the blocks to prefetch, if any.
@@ -25,15 +28,20 @@ const REORDER_BLOCKS_MAX = 32; // Tolerated gap in blocks, because Linux issues 
 /** Read-ahead crosses a file boundary only after this many consecutive files have been read. */
 const FILES_MIN = 4;
 
-/** @param blocks  the number of blocks in the whole version */
-export function createReadAhead(blocks: number): ReadAhead {
+/**
+ * @param blocks  the number of blocks in the whole version
+ * @param blockBytes  their size
+ */
+export function createReadAhead(blocks: number, blockBytes = BLOCK_BYTES): ReadAhead {
+  const windowMax = blockLimitOf({ blockBytes }, WINDOW_BLOCKS_MAX);
+  const reorderMax = blockLimitOf({ blockBytes }, REORDER_BLOCKS_MAX);
   /** The sequential reads that we are tracking, with the most recently active last. */
   const streams: ReadStream[] = [];
   return {
     next(first, count, end) {
       const readEnd = first + count;
       const at = streams.findLastIndex((stream) =>
-        end === stream.end ? Math.abs(first - stream.next) <= REORDER_BLOCKS_MAX : first === stream.end,
+        end === stream.end ? Math.abs(first - stream.next) <= reorderMax : first === stream.end,
       );
       const [stream] = at < 0 ? [] : streams.splice(at, 1);
       if (stream === undefined) {
@@ -42,14 +50,15 @@ export function createReadAhead(blocks: number): ReadAhead {
         return null;
       }
       streams.push(stream);
-      stream.blocksRead += count;
+      // Several reads of a large block count once.
+      stream.blocksRead += blockBytes === BLOCK_BYTES ? count : Math.max(0, readEnd - stream.next);
       if (end > stream.end) {
         stream.files += 1;
         stream.end = end;
       }
       stream.next = Math.max(stream.next, readEnd);
       const limit = stream.files < FILES_MIN ? end : blocks;
-      const window = Math.min(WINDOW_BLOCKS_MAX, stream.blocksRead >> 2);
+      const window = Math.min(windowMax, stream.blocksRead >> 2);
       const from = Math.max(stream.prefetchedTo, stream.next);
       const to = Math.min(limit, stream.next + window);
       // Prefetch in large batches, because one request per block would be slower.

@@ -9,7 +9,7 @@ import { existsSync } from "node:fs";
 import { availableParallelism } from "node:os";
 import { join } from "node:path";
 import type { ImageId, VPath } from "../../../kernel/core/model/ids.ts";
-import { BLOCK_BYTES, type PackedIndex } from "../../../kernel/core/index/packed.ts";
+import { type PackedIndex } from "../../../kernel/core/index/packed.ts";
 import type { ParsedIndexText } from "../../../kernel/core/index/format/incremental-parse.ts";
 import { runRoutine } from "../../../kernel/storage/io/interpreter.ts";
 import {
@@ -131,9 +131,7 @@ export function dropReplacedIndex(
 }
 
 function isCacheable({ text, index }: ParsedIndexText): boolean {
-  return (
-    index.hashName === "blake2b/256" && index.blockBytes === BLOCK_BYTES && text.length >= CACHED_BYTES_MIN
-  );
+  return index.hashName === "blake2b/256" && text.length >= CACHED_BYTES_MIN;
 }
 
 function readEntry(fs: RealFileSystem, { file, name, recent }: EntryLocation): CachedIndex | null {

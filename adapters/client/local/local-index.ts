@@ -13,6 +13,7 @@ import {
   planScan,
   scanResumesAt,
   type ScanRequest,
+  type SourceScan,
 } from "../../../kernel/storage/source/source-scan.ts";
 import type { DiskResult } from "../../../kernel/storage/disk-results.ts";
 import { openReadStream } from "../../process/io/open-read-stream.ts";
@@ -22,10 +23,12 @@ import { errnoOf } from "../../process/io/os-error.ts";
 import { quoted } from "../report/text-formatting.ts";
 import type { Reporter } from "../report/reporter.ts";
 import { formatSourceError } from "../report/notices/upload-messages.ts";
+import { type BlockSize, prescribedBytesOf } from "../input/block-size.ts";
 
 type ScanOptions = {
   readonly signal?: AbortSignal | undefined;
   readonly copyOutsideLinks?: boolean | undefined;
+  readonly blockSize?: BlockSize | null | undefined;
 };
 
 /**
@@ -39,19 +42,20 @@ export async function scanDirectoryIndex(
   directory: string,
   reporter?: Reporter,
   wrap = (disk: Storage): Storage => disk,
-  { signal, copyOutsideLinks }: ScanOptions = {},
+  { signal, copyOutsideLinks, blockSize }: ScanOptions = {},
 ): Promise<Result<PackedIndex, "source">> {
   const disk = await (await import("./source-storage.ts")).createSourceStorage(1, false, copyOutsideLinks);
-  return runScan(directory, wrap(disk), reporter, signal).finally(() => disk.close());
+  const scan = createScan(directory as RootName, prescribedBytesOf(blockSize));
+  return runScan(scan, wrap(disk), reporter, signal).finally(() => disk.close());
 }
 
 async function runScan(
-  directory: string,
+  scan: SourceScan,
   storage: Storage,
   reporter?: Reporter,
   signal?: AbortSignal,
 ): Promise<Result<PackedIndex, "source">> {
-  const scan = createScan(directory as RootName);
+  const directory = scan.root;
   const queue: ScanRequest[] = [];
   for (;;) {
     signal?.throwIfAborted();

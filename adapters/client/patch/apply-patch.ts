@@ -19,7 +19,7 @@ import {
   type TreeEdit,
 } from "../../../kernel/core/index/trees/edit.ts";
 import { overlay } from "../../../kernel/core/index/trees/overlay.ts";
-import { BLOCK_BYTES, type PackedIndex } from "../../../kernel/core/index/packed.ts";
+import { type PackedIndex } from "../../../kernel/core/index/packed.ts";
 import type { UploaderReport } from "../../../kernel/boundary/upload-events.ts";
 import { okResult, errorResult, type ErrorResult, type Result } from "../../../kernel/core/base/result.ts";
 import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
@@ -180,8 +180,7 @@ async function prepareAttempt(run: PatchRun, base: BaseVersion): Promise<Prepare
   const { settings, reporter, source, isIncluded } = run;
   const [{ path }, { index }] = [settings, base];
   const exit = (result: PatchResult): PreparedChange<PatchResult> => ({ kind: "exit", exit: result });
-  if (index.hashName !== "blake2b/256" || index.blockBytes !== BLOCK_BYTES)
-    return exit(readFailureOf(settings, errorResult("unsupported")));
+  if (index.hashName !== "blake2b/256") return exit(readFailureOf(settings, errorResult("unsupported")));
   const edits = isIncluded ? okResult([]) : await source.editsFor(base);
   if (edits === "retry") return { kind: "retry" };
   if (!edits.ok) return exit(failureOf(edits));
@@ -202,7 +201,7 @@ async function prepareAttempt(run: PatchRun, base: BaseVersion): Promise<Prepare
   if (staged === "retry") return { kind: "retry" };
   if (!staged.ok) return exit(failureOf(staged));
   if (settings.dryRun || (settings.skipsUnchanged === true && !isIncluded && isConfirmedNewest(base))) {
-    const added = await scanDirectoryIndex(directory);
+    const added = await scanDirectoryIndex(directory, undefined, undefined, { blockSize: index.blockBytes });
     if (!added.ok) return exit({ kind: "unscannable", code: added.code, message: added.detail });
     const tree = adoptWrittenFiles(overlay(edited.base, added.value), index, added.value);
     if (settings.dryRun || differencesBetween(index, tree).length === 0)

@@ -35,6 +35,7 @@ export function applyTarget(
     identityVariables: isKeyMissing ? ["CIRUELA_KEY"] : null,
     confirm,
     environment: isGiven("environment") ? null : target.environment,
+    blockSize: isGiven("blockSize") ? null : target["block-size"],
     // The last matching pattern wins, so the options follow the target's patterns.
     executable: [...target.executable, ...((values["executable"] ?? []) as readonly string[])],
     retain: [...target.retain, ...((values["retain"] ?? []) as readonly string[])],

@@ -41,6 +41,7 @@ import {
   TARGET_NAME_PATTERN,
   TARGET_NAME_RULE,
 } from "./target.ts";
+import { BLOCK_SIZE_SYNTAX, type BlockSize, parseBlockSize } from "../input/block-size.ts";
 
 export const TARGET_KEYS = [
   "hosts",
@@ -52,6 +53,7 @@ export const TARGET_KEYS = [
   "executable",
   "retain",
   "retain-for",
+  "block-size",
   "confirm",
   "canary",
   "proxy",
@@ -224,6 +226,7 @@ function readTarget(name: string, values: OptionValues<TargetKey>, report: Probl
     executable: list("executable", /\n/, parsePattern),
     retain: list("retain", /\n/, (text) => parsePattern(text, findRetainPatternMistake)),
     "retain-for": single("retain-for", parseRetainPeriod),
+    "block-size": single("block-size", parseTargetBlockSize),
     confirm: single("confirm", parseConfirm),
     canary,
     proxy: single("proxy", parseProxy),
@@ -297,6 +300,13 @@ function parsePattern(text: string, findMistake = findPatternMistake): Result<st
 function parseRetainPeriod(text: string): Result<number, string> {
   const period = parseDuration(text);
   return period.ok ? period : errorResult(`retain-for is ${quoteForMessage(text)}`, period.detail);
+}
+
+function parseTargetBlockSize(text: string): Result<BlockSize, string> {
+  const size = parseBlockSize(text);
+  return size === null
+    ? errorResult(`block-size is ${quoteForMessage(text)}`, `use ${BLOCK_SIZE_SYNTAX}`)
+    : okResult(size);
 }
 
 function parseEnvironment(text: string): Result<string, string> {

@@ -5,6 +5,7 @@
 import type { CanaryStep } from "../../../kernel/client/survey/canary-groups.ts";
 import type { ConfirmRequirement } from "../../../kernel/client/upload/uploader.ts";
 import type { VPath } from "../../../kernel/core/model/ids.ts";
+import { type BlockSize } from "../input/block-size.ts";
 
 export const PROJECT_FILE_NAME = "ciruela.yaml";
 /** Holds the cluster directories of `ciruela setup`, beside the project file. */
@@ -33,6 +34,7 @@ export type Target = {
   readonly retain: readonly string[];
   /** In milliseconds. */
   readonly "retain-for": number | null;
+  readonly "block-size": BlockSize | null;
   readonly confirm: ConfirmRequirement | null;
   /** The default steps of `sync` and `promote`. Empty for `all`. */
   readonly canary: readonly CanaryStep[] | null;

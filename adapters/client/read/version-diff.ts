@@ -77,7 +77,7 @@ export function changeTotalsOf(changes: readonly EntryChange[]): ChangeTotals {
   const retained = count("retained");
   return {
     added: count("extra"),
-    changed: count("type", "mode", "content", "target"),
+    changed: count("type", "mode", "content", "not_compared", "target"),
     removed: count("missing", "expired"),
     ...(retained > 0 && { retained }),
     bytes: changes.reduce(
@@ -159,6 +159,7 @@ export const CHANGE_LABELS = {
   type: "type",
   mode: "mode",
   content: "content",
+  not_compared: "not compared",
   target: "target",
   retained: "retained",
   expired: "expired",

@@ -111,6 +111,8 @@ export const JSON_SCHEMAS = {
     bytes: "number",
     bytes_total: "number",
     files: "number",
+    "bytes_per_second?": "number",
+    "remaining_ms?": "number",
     "path?": "string",
     "image?": "string",
     "directories?": "number",

@@ -236,6 +236,10 @@ export const SOURCE_REASONS = {
     "a file name is not valid UTF-8, which crashes 0.6.12 servers",
     "rename the file, or upgrade those servers first",
   ],
+  large_blocks_unsupported: [
+    "the version has blocks of 1 MiB, which a server does not support",
+    "upgrade that server, or use `--block-size 32KiB` for a version of up to 53 GB",
+  ],
   too_many_links: [
     "a symbolic link leads to a directory that contains it, so `--copy-outside-links` cannot copy its target",
     "exclude the link",
@@ -451,6 +455,10 @@ export const COMMAND_REASONS = {
     "`audit`: the version on the `--against` cluster cannot be read",
     "see the message for the cause",
     "by `message`",
+  ],
+  block_size_differs: [
+    "`--retain`: the build and the current version have different block sizes",
+    "use the `--block-size` that the message names, or add `--drop-retained`",
   ],
   canary_unknown: [
     "`--canary`: a server does not support canary rollouts",

@@ -160,6 +160,18 @@ export const WARNING_REASONS = {
     "a symbolic link leaves the source, or points to an excluded path",
     "add `--copy-outside-links`, replace it with a copy, or name it in a negated pattern such as `!uploads` if the servers have its target",
   ],
+  block_size_changed: [
+    "the version has another [block size](block-sizes.md) than the one that it replaces, so its large files are transferred and stored again",
+    "set `block-size` in the target to keep one size",
+  ],
+  low_space: [
+    "a server has less free space than the size of the source",
+    "free some space, unless the server already has enough of the files",
+  ],
+  deadline_at_risk: [
+    "at its current rate, the upload will not finish before its deadline",
+    "run the command again with a longer `--deadline`",
+  ],
   python_bytecode: [
     "the source has Python bytecode that depends on file times, which are not deployed",
     "delete every `__pycache__` and run `python3 -m compileall -f --invalidation-mode checked-hash DIR`, or exclude `__pycache__`",

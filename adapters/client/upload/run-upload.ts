@@ -12,6 +12,7 @@ import {
   type UploaderState,
   type UploadJob,
   wakeAt,
+  LARGE_BLOCKS_UNSUPPORTED,
 } from "../../../kernel/client/upload/uploader.ts";
 import { needsApproval } from "../../../kernel/core/model/record-reasons.ts";
 import type { PackedIndex } from "../../../kernel/core/index/packed.ts";
@@ -27,6 +28,9 @@ import type { UploadSettings } from "../settings.ts";
 import { formatApproveCommand } from "../report/notices/record-messages.ts";
 
 const STATUS_TIMEOUT_MS = 2_000; // Time limit for status queries during an upload, equal to the timeout of one HTTP request.
+
+/** These errors reject a source that the servers cannot handle, so they are no failures to read it. */
+const SERVER_LIMITATIONS: readonly string[] = [NON_UTF8_NAME_CODE, LARGE_BLOCKS_UNSUPPORTED];
 
 export type UploadRunResult = Omit<UploadsResult, "transfers">;
 export type UploadOverrides = {
@@ -105,6 +109,7 @@ async function runUploader(
   for (const job of uploads)
     jobs.push({
       ...fallback,
+      ...(typeof options.blockSize === "number" && { blockBytes: options.blockSize }),
       ...(options.record && { record: options.record }),
       ...job,
       trusted: await loadTimestampSigners(options, job.path, keys),
@@ -145,9 +150,7 @@ async function runUploader(
         if (event.type === "scanned")
           for (const { source } of state.transfers)
             if (source.index?.image === event.image) overrides.onIndex?.(source.index);
-        // A file name that is not UTF-8 is rejected because servers cannot handle it, so do not count it as a failure
-        // to read the source.
-        if (event.type === "error" && event.code !== NON_UTF8_NAME_CODE) sourceFailed = true;
+        if (event.type === "error" && !SERVER_LIMITATIONS.includes(event.code)) sourceFailed = true;
         report(
           event.type === "scanned" ? omitTemporaryRoot(event) : withApproveCommand(event, jobs, options),
         );

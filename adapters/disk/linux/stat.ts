@@ -8,6 +8,7 @@ import type { FileKind, FileStat } from "../../../kernel/storage/io/syscall-type
 import { loadStatAt, loadStatByFd, STATX_RESULT } from "../../process/libc.ts";
 
 /** Field offsets in `struct statx` (linux/stat.h), in 32-bit words. Times and sizes take two words, low word first. */
+const BLOCK_SIZE = 1;
 const ATTRIBUTES = 2;
 const LINKS = 4;
 const UID = 5;
@@ -97,6 +98,7 @@ function decodeStat(): FileStat {
     changedMs: lastStat.changedMs(),
     changed: `${timeKeyAt(MTIME)}:${timeKeyAt(CTIME)}`,
     hasHoles: lastStat.hasHoles(),
+    alignment: words[BLOCK_SIZE] as number,
   };
 }
 

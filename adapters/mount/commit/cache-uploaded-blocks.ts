@@ -5,6 +5,7 @@ import { findFile, firstBlockOf, locateBlock } from "../../../kernel/core/index/
 import { acquireBlockCache } from "../../client/blocks/cache/block-cache.ts";
 import { HASH_BYTES } from "../../client/blocks/cache/block-location-table.ts";
 import type { ChangedTree } from "./changed-tree.ts";
+import { blockLimitOf } from "../../../kernel/core/index/block-size.ts";
 
 const BLOCKS_AT_ONCE = 128; // 4 MiB
 /**
@@ -23,14 +24,15 @@ export async function cacheUploadedBlocks(
   if (cache === null) return;
   const startedAt = performance.now();
   const { blockBytes } = tree;
+  const blocksAtOnce = blockLimitOf(tree, BLOCKS_AT_ONCE);
   try {
     for (const { path, block, count, file, offset } of localRanges) {
       const first = firstBlockOf(tree, findFile(tree, path)) + block;
       const handle = await open(join(changes, file), "r");
       try {
-        for (let at = 0; at < count; at += BLOCKS_AT_ONCE) {
+        for (let at = 0; at < count; at += blocksAtOnce) {
           if (performance.now() - startedAt > TIME_LIMIT_MS) return;
-          const batchSize = Math.min(BLOCKS_AT_ONCE, count - at);
+          const batchSize = Math.min(blocksAtOnce, count - at);
           const bytes = Buffer.alloc(batchSize * blockBytes); // Data that the disk has lost reads as zeros.
           await handle.read(bytes, 0, bytes.length, offset + at * blockBytes);
           for (let nth = 0; nth < batchSize; nth++) {

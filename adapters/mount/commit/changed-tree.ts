@@ -21,6 +21,7 @@ import { createBlake2b } from "../../crypto/primitives/blake2b.ts";
 import type { Draft, DraftEntry, DataRange } from "./draft.ts";
 import type { VersionReader } from "../../client/blocks/version-reader.ts";
 import { overlappingRanges, totalRangeBytes } from "../tree/byte-ranges.ts";
+import { blockLimitOf } from "../../../kernel/core/index/block-size.ts";
 
 /** A run of consecutive blocks of a changed file that are also stored consecutively in one local data file. */
 export type LocalBlockRange = {
@@ -103,6 +104,7 @@ async function digestChanged(
   options: ChangedTreeOptions,
 ): Promise<readonly LocalBlockRange[]> {
   const { blockBytes } = tree;
+  const blocksAtOnce = blockLimitOf(tree, BLOCKS_AT_ONCE);
   const blake2b = await createBlake2b();
   const localRanges: LocalBlockRange[] = [];
   const partial: PartialBlock[] = [];
@@ -124,8 +126,8 @@ async function digestChanged(
     const name = uploaderPathOf(options.changes, file);
     await withFileHandle(file, "r", async (handle) => {
       for (const { from, to } of localSpans) {
-        for (let block = from; block < to; block += BLOCKS_AT_ONCE) {
-          const end = Math.min(entry.size, Math.min(to, block + BLOCKS_AT_ONCE) * blockBytes);
+        for (let block = from; block < to; block += blocksAtOnce) {
+          const end = Math.min(entry.size, Math.min(to, block + blocksAtOnce) * blockBytes);
           const chunk = await readZeroPadded(handle, block * blockBytes, end - block * blockBytes);
           for (let at = 0; at < chunk.length; at += blockBytes)
             blake2b(chunk.subarray(at, at + blockBytes), tree.hashes, (first + block + at / blockBytes) * 32);
@@ -155,14 +157,15 @@ async function completePartialBlocks(
   { changes, completed }: { readonly changes: string; readonly completed: string },
 ): Promise<readonly LocalBlockRange[]> {
   const { blockBytes } = tree;
+  const blocksAtOnce = blockLimitOf(tree, BLOCKS_AT_ONCE);
   const blake2b = await createBlake2b();
   const localRanges: LocalBlockRange[] = [];
   const file = uploaderPathOf(changes, completed);
   /** Hashes of all-zero blocks, cached by length, because a sparse file may have many. */
   const zeros = new Map<number, Uint8Array>();
   await withFileHandle(completed, "w", async (into) => {
-    for (let at = 0; at < partial.length; at += BLOCKS_AT_ONCE) {
-      const chunk = partial.slice(at, at + BLOCKS_AT_ONCE);
+    for (let at = 0; at < partial.length; at += blocksAtOnce) {
+      const chunk = partial.slice(at, at + blocksAtOnce);
       const all = await Promise.all(chunk.map((each) => bytesOfBlock(version, each)));
       for (const [nth, { changed, block }] of chunk.entries()) {
         const bytes = all[nth];

@@ -37,7 +37,7 @@ export function cacheWrittenBlocks(cache: RecentBlockCache, download: Download, 
   let end = 0;
   for (const [at, length] of lengths.entries()) {
     const hash = hashes.subarray(at * HASH_BYTES, (at + 1) * HASH_BYTES);
-    // Skip small blocks, because the cache has a fixed number of entries and they would evict large blocks.
+    // Skip small blocks, because the cache has a limited number of entries and they would evict large blocks.
     if (length >= CREDIT_UNIT_BYTES / 2) cacheBlock(cache, toHex(hash), bytes.slice(end, end + length));
     end += length;
   }
@@ -45,6 +45,13 @@ export function cacheWrittenBlocks(cache: RecentBlockCache, download: Download, 
 
 function cacheBlock(cache: RecentBlockCache, hash: string, bytes: Uint8Array): void {
   setNewest(cache, hash, bytes, CACHE_ENTRIES_MAX);
+  let cachedBytes = 0;
+  for (const { length } of cache.values()) cachedBytes += length;
+  for (const [oldest, { length }] of cache) {
+    if (cachedBytes <= CACHE_BYTES_MAX) return;
+    cache.delete(oldest);
+    cachedBytes -= length;
+  }
 }
 
 /** Returns the concatenated contents of the given blocks, or null if any of them is not cached. */

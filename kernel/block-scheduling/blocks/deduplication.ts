@@ -26,6 +26,7 @@ import {
 } from "../download-state.ts";
 import type { DiskResult } from "../../storage/disk-results.ts";
 import { hasBit, setBit } from "../../core/base/bitmap.ts";
+import { blockLimitOf } from "../../core/index/block-size.ts";
 
 /**
  * Maximum number of concurrent disk requests that copy duplicate blocks. Each has up to `BLOCKS_PER_REQUEST_MAX`
@@ -105,12 +106,13 @@ function nextCopies(download: FetchingDownload, op: OpId): readonly DuplicateCop
   const { duplicates, slots } = download;
   const { rings, due } = duplicates;
   const copies: DuplicateCopy[] = [];
+  const countMax = blockLimitOf(download.index, BLOCKS_PER_REQUEST_MAX);
   let count = 0;
-  while (duplicates.at < due.length && count < BLOCKS_PER_REQUEST_MAX) {
+  while (duplicates.at < due.length && count < countMax) {
     const from = due[duplicates.at] ?? 0;
     const to: number[] = [];
     let block = duplicates.next ?? rings[from] ?? from;
-    for (; block !== from && count < BLOCKS_PER_REQUEST_MAX; block = rings[block] ?? from) {
+    for (; block !== from && count < countMax; block = rings[block] ?? from) {
       const slot = slotOf(download, block);
       if (slot === null || slotStateOf(slots, slot) === "requested" || !markWriting(slots, slot, op))
         continue;

@@ -77,7 +77,7 @@ export function requestBatch(
   // A long run skips short gaps, such as duplicate files, because nearby files tend to compress well together.
   const gapMax = isLong ? RUN_GAP_SLOTS_MAX : 0;
   const batch: number[] = [];
-  let bytesLeft = Math.max(BLOCKS_RESPONSE_BYTES_MAX, batchSize * CREDIT_UNIT_BYTES);
+  let bytesLeft = Math.max(BLOCKS_RESPONSE_BYTES_MAX, index.blockBytes, batchSize * CREDIT_UNIT_BYTES);
   for (let next: number | null = chosen; next !== null && bytesLeft >= lengthOf(next);) {
     const piece = pieceOf?.(blocks[next] ?? 0);
     const isInRun = (slot: number): boolean => isOpen(slot) && pieceOf?.(blocks[slot] ?? 0) === piece;

@@ -24,6 +24,7 @@ import { hasOneSearcher } from "../deltas/delta-policy.ts";
 import { longPieceUnitsOf, type PieceLayout, pieceLayoutOf } from "./image-shares.ts";
 import { type DownloadSource, restartShare } from "./source-selection.ts";
 import type { Download, DownloadContext, ThroughputEstimate, FetchingDownload } from "../download-state.ts";
+import { inSmallBlocks } from "../../core/index/block-size.ts";
 
 const BLOCKS_MAX = LONG_RESPONSE_BYTES_MAX / CREDIT_UNIT_BYTES;
 /** Maximum factor by which one response can increase the request size. */
@@ -129,14 +130,15 @@ export function longRequestBlocks(
   const capacity = Math.min(limits.longInflightMax, slots.inFlightBytesMax / CREDIT_UNIT_BYTES);
   const capacityPerRequest = capacity / IN_FLIGHT_REQUESTS / Math.max(1, scheduler.clients.length);
   const servers = Math.min(SERVERS_COUNTED_MAX, neighbours.all.size + 1);
-  const forSpeed = Math.min(Math.round(speed.blocks), slots.count / (limits.longRequestsMin * servers));
+  const blocks = inSmallBlocks(index, slots.count);
+  const forSpeed = Math.min(Math.round(speed.blocks), blocks / (limits.longRequestsMin * servers));
   // Compressed, such a response is no larger than an ordinary one.
   const forRatio = Math.min(
     BLOCKS_MAX,
     ratio < COMPRESSIBLE_RATIO_MIN || servers > 1
       ? 0
       : (ratio * BLOCKS_RESPONSE_BYTES_MAX) / CREDIT_UNIT_BYTES,
-    slots.count / COMPRESSED_REQUESTS_MIN,
+    blocks / COMPRESSED_REQUESTS_MIN,
   );
   const forPieces = requestsWholePieces(download) ? longPieceUnitsOf(index) : 0;
   return Math.floor(Math.min(Math.max(forSpeed, forRatio, forPieces), capacityPerRequest));

@@ -19,6 +19,7 @@ import {
   text,
   textOrNull,
   transform,
+  mapOf,
 } from "./json-values.ts";
 import { parsePeerDigest } from "./peer-digest.ts";
 import { machineId, withDefaultName } from "./status-page-parser.ts";
@@ -115,6 +116,8 @@ export const parseServerStatus = object({
   /** The unlisted addresses from which servers have sent gossip in the last minute. */
   unlistedSenders: at(["datagrams_refused", "from"], listOf(text, ROWS_MAX)),
   afterPending: listOf(pendingHook, ROWS_MAX),
+  /** The free space of each configured directory, by its key. */
+  freeBytes: mapOf(number),
   /** The protocol extensions that the server supports, including any that this client does not recognise. */
   features: listOf(text, FEATURES_MAX),
 });

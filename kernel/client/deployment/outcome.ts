@@ -134,6 +134,8 @@ export type RetainResult =
   /** The current version is not the expected one, or belongs to a command that started later. */
   | { readonly kind: "mismatch" | "overtaken"; readonly current: ImageId | null }
   | { readonly kind: "untrusted"; readonly version: SignedImage }
+  /** Nothing was uploaded, because the build and the current version, which has `blockBytes`, cannot be combined. */
+  | { readonly kind: "block_size"; readonly blockBytes: number }
   /** No server has switched. `servers` are those that did not serve the build's assets in time, if that was the cause. */
   | { readonly kind: "deadline"; readonly servers: readonly SurveyedServer[] }
   /** No server has switched, because the `check` hook of these servers has rejected the interim image. */

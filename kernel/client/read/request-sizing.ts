@@ -10,6 +10,7 @@ import type { PackedIndex } from "../../core/index/packed.ts";
 import { locateBlock } from "../../core/index/accessors.ts";
 import { BLOCKS_PER_REQUEST_MAX, CREDIT_UNIT_BYTES } from "../../core/wire/limits.ts";
 import { type ReaderFetchState, fillBlockWindow, nextSlotToRequest, type ReadSlot } from "./block-queue.ts";
+import { blockLimitOf, endOfBlockRange } from "../../core/index/block-size.ts";
 
 /**
  * Maximum number of block requests in flight to the server. Without batching, this is also the maximum number of
@@ -27,11 +28,19 @@ const BATCHES_IN_FLIGHT = 4;
 const FAST_RESPONSE_MS = 8;
 const SLOW_RESPONSE_MS = 100;
 
+/** Returns how many of the next blocks may be outstanding, which take at most 8 MiB of memory. */
+function windowLimitOf({ next }: ReaderFetchState, index: PackedIndex): number {
+  const smallBlocks = BATCHES_IN_FLIGHT * BLOCKS_PER_REQUEST_MAX;
+  return Math.max(blockLimitOf(index, smallBlocks), endOfBlockRange(index, next, smallBlocks) - next);
+}
+
 /** Queues the next blocks once the window has capacity for a whole batch. */
-export function fillBatchWindow(fetching: ReaderFetchState, { blockCount, totalBytes }: PackedIndex): void {
+export function fillBatchWindow(fetching: ReaderFetchState, index: PackedIndex): void {
+  const { blockCount, totalBytes } = index;
   const averageBlocks = Math.floor((fetching.batchBytes * blockCount) / Math.max(1, totalBytes));
-  const blocks = Math.min(BLOCKS_PER_REQUEST_MAX, Math.max(1, averageBlocks));
-  const window = Math.max(READ_WINDOW, BATCHES_IN_FLIGHT * blocks);
+  const windowMax = windowLimitOf(fetching, index);
+  const blocks = Math.max(1, Math.min(Math.floor(windowMax / BATCHES_IN_FLIGHT), averageBlocks));
+  const window = Math.min(windowMax, Math.max(READ_WINDOW, BATCHES_IN_FLIGHT * blocks));
   if (fetching.slots.size + blocks <= window) fillBlockWindow(fetching, window);
 }
 

@@ -36,6 +36,7 @@ import { notify, runTask, sleep, type UpdateRoutine, currentTime, remainingTime 
 import type { BuildRef } from "../../core/model/origin.ts";
 import { lookupIn } from "../../storage/source/link-resolution.ts";
 import { listedRootOf } from "../survey/history-page.ts";
+import { commonBlockBytes } from "../../core/index/block-size.ts";
 
 /** An earlier commit of the same mount whose outcome is not known. */
 export type EarlierCommit = {
@@ -206,7 +207,7 @@ export function* commitMountChanges<Sealed extends SealedTree, Failure>(
       if (verdict.refusal !== null) return { kind: "refused", refusal: verdict.refusal };
       if (index.image !== mounted.image) ({ root } = verdict);
       if (isRival && redosLeft === redo) yield* notify({ kind: "merging", winner: index.image });
-      if (index.hashName !== changed.tree.hashName || index.blockBytes !== changed.tree.blockBytes)
+      if (index.hashName !== changed.tree.hashName || commonBlockBytes(index, changed.tree) === null)
         return { kind: "unsupported" };
       const sent: SentTree[] = [];
       for (const each of earlier)

@@ -65,6 +65,8 @@ export type UploadJob = {
   readonly attempt?: string;
   /** If true, a source without any file or symlink is an error, because it suggests a failed build. */
   readonly mustHaveFiles?: boolean;
+  /** The block size of a scanned source without a `base`. By default, the scan chooses it. */
+  readonly blockBytes?: number;
   /**
    * An existing tree to which the source's files are added to form the image. The client does not serve this tree's
    * blocks. If absent, the source is the whole image.
@@ -181,6 +183,9 @@ export type UploadSource = {
   readonly prepared: PreparedTree | null;
   phase: "walking" | "digesting" | "sealing" | "sealed" | "ready";
   readonly scan: SourceScan;
+  /** See `source/preflight.ts`. A change to files and a re-signing have none. */
+  preflight: "due" | "done";
+  readonly scanMeter: ThroughputMeter;
   index: PackedIndex | null;
   text: Uint8Array | null;
   /** The blocks that have been sent to any server in response to a batched request. */
@@ -239,6 +244,7 @@ export type UploadCluster = {
   readonly timestampQueries: Map<Address, TimestampQuery>;
   firstResponseAt: MonoMs | null;
   readonly surveys: ClusterSurveys;
+  preflightSurvey: SurveyState | null;
   readonly book: AddressBook;
   readonly membership: ClusterMembership;
   readonly pollSchedule: PollSchedule;
@@ -329,6 +335,8 @@ export type UploadTransfer = {
   hasHookFailed: boolean;
   /** True once a delay by `mtime-step` has been reported. */
   isDelayed: boolean;
+  /** True once the warning has been reported that the upload is too slow for its deadline. */
+  isDeadlineAtRisk: boolean;
   /** The machines that have confirmed, each with the digest of its whole peer list and the address that reported it. */
   readonly confirmedMachines: Map<MachineId, { readonly address: Address; readonly digest: string } | null>;
   /**
@@ -450,6 +458,7 @@ export type UploaderOperation =
       /** The ID that the survey state machine, which runs inside the uploader, assigned to this operation. */
       readonly op: OpId;
     }
+  | { readonly kind: "preflight"; readonly survey: SurveyState; readonly op: OpId }
   /**
    * A poll of a server's download progress. `taken` lists the uploads that the server had accepted when the poll was
    * sent.

@@ -107,6 +107,8 @@ import { type FrameRequestRef, decodeFrame } from "../../core/wire/messages/fram
 import { takeOperation } from "../../boundary/pending-operations.ts";
 import type { DiskResult } from "../../storage/disk-results.ts";
 import { emitReport, emitTransferReport, sendPlainResponse } from "./effects.ts";
+import { handlePreflightResponse } from "./source/preflight.ts";
+import { warnAboutDeadline } from "./progress/deadline-warning.ts";
 
 export { unmetCounts } from "./progress/completion-rules.ts";
 export type { ConfirmRequirement } from "../../core/model/confirm-requirement.ts";
@@ -120,6 +122,7 @@ export type {
   UploadMode,
 } from "./state.ts";
 
+export { LARGE_BLOCKS_UNSUPPORTED } from "./source/preflight.ts";
 export { SOURCE_EMPTY } from "./source/scan-and-sign.ts";
 export { findServerCode, NAMES_MAX } from "./source/server-code.ts";
 
@@ -157,6 +160,7 @@ export function createUploader(config: UploaderConfig, seed: string, now: Now): 
       timestampQueries: new Map(),
       firstResponseAt: null,
       surveys: createSurveys(now),
+      preflightSurvey: null,
       book: createAddressBook(),
       membership: createClusterMembership(),
       pollSchedule: createPollSchedule(now.mono),
@@ -196,6 +200,7 @@ function newSource({
   baseText,
   content,
   prepared,
+  blockBytes,
   known: image,
 }: UploadJob): UploadSource {
   return {
@@ -205,7 +210,9 @@ function newSource({
     content: content ?? null,
     prepared: prepared ?? null,
     phase: image === undefined ? "walking" : "sealed",
-    scan: createScan(root),
+    scan: createScan(root, base?.blockBytes ?? blockBytes),
+    preflight: base === undefined && image === undefined ? "due" : "done",
+    scanMeter: createThroughputMeter(),
     index: image === undefined ? null : placeholderIndexFor(image),
     text: null,
     sent: { bitmap: new Uint8Array(0) },
@@ -247,6 +254,7 @@ function newTransfer(
     supersededAt: null,
     hasHookFailed: false,
     isDelayed: false,
+    isDeadlineAtRisk: false,
     confirmedMachines: new Map(),
     clocks: "alike",
     foundExistingImage: false,
@@ -277,6 +285,7 @@ export function step(state: UploaderState, event: Event, now: Now): readonly Eff
   state.now = now;
   handle(state, event);
   if (!state.ended) plan(state);
+  if (state.failed && !state.ended) stopUploader(state);
   return state.effects.splice(0);
 }
 
@@ -319,12 +328,14 @@ function handle(state: UploaderState, event: Event): void {
       if (pending?.kind === "resolve") handleEntryPointResolved(state, pending, event.addresses);
       if (pending?.kind === "look_up") handleCandidateResolved(pending, event.addresses);
       if (pending?.kind === "survey") handleSurveyResponse(state, pending, event);
+      if (pending?.kind === "preflight") handlePreflightResponse(state, pending, event);
       return;
     }
     case "http_got": {
       const pending = takeOperation(state, event.op);
       if (pending?.kind === "page") handleTimestampPage(state, pending, event.body);
       if (pending?.kind === "survey") handleSurveyResponse(state, pending, event);
+      if (pending?.kind === "preflight") handlePreflightResponse(state, pending, event);
       if (pending?.kind === "confirmation_page") handleConfirmationPage(state, pending, event);
       if (pending?.kind === "relayed_confirm") handleRelayedPollResponse(state, pending, event.body);
       if (pending?.kind === "share") handleProgressResponse(state, pending, event.body);
@@ -387,8 +398,10 @@ function handleWake(state: UploaderState): void {
   state.progressAt = (state.now.mono + state.config.progressMs) as MonoMs;
   for (const source of state.sources.values()) reportScan(state, source);
   for (const transfer of activeTransfers(state)) {
-    if (transfer.signed !== null && transfer.finished === null)
-      emitTransferReport(state, transfer, { type: "progress", ...transferProgressOf(state, transfer) });
+    if (transfer.signed === null || transfer.finished !== null) continue;
+    const progress = transferProgressOf(state, transfer);
+    emitTransferReport(state, transfer, { type: "progress", ...progress });
+    warnAboutDeadline(state, transfer, progress);
   }
 }
 

@@ -26,6 +26,7 @@ export const FEATURES = [
   "watch", // a server pushes the versions of the paths that a client watches
   "multiplex", // one connection carries all of a client's uploads, reads, watches and status pages
   "early-offers", // a client offers a reserved change to other servers before the first one has stored it
+  "large-blocks", // an index may have blocks of 1 MiB
 ] as const;
 
 export type Feature = (typeof FEATURES)[number];

@@ -81,9 +81,17 @@ export function hashesOf(index: IndexBody, entry: number): Uint8Array {
   return index.hashes.subarray(firstBlockOf(index, entry) * 32, firstBlockOf(index, entry + 1) * 32);
 }
 
-/** Returns true if two files have the same content. Both indexes must use the same block size. */
+/** Returns true if the hashes of two files show whether they are equal. Those of large files need the same block size. */
+export function areComparable(a: IndexBody, entry: number, b: IndexBody, other: number): boolean {
+  const size = sizeOf(a, entry);
+  return (
+    a.blockBytes === b.blockBytes || size !== sizeOf(b, other) || size <= Math.min(a.blockBytes, b.blockBytes)
+  );
+}
+
+/** Returns true if two files are known to have the same content. */
 export function sameContent(a: IndexBody, entry: number, b: IndexBody, other: number): boolean {
-  if (sizeOf(a, entry) !== sizeOf(b, other)) return false;
+  if (sizeOf(a, entry) !== sizeOf(b, other) || !areComparable(a, entry, b, other)) return false;
   // Creating two views would cost more than comparing the hash of a small file.
   const end = firstBlockOf(a, entry + 1) * 32;
   for (let at = firstBlockOf(a, entry) * 32, from = firstBlockOf(b, other) * 32; at < end;)

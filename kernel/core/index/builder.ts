@@ -26,7 +26,7 @@ export type IndexBuilder = {
    */
   readonly hashesLater: boolean;
   readonly hashName: HashName;
-  readonly blockBytes: number;
+  blockBytes: number;
   entryCount: number;
   blockCount: number;
   totalBytes: number;
@@ -86,6 +86,16 @@ export function createBuilder(
 
 export function blocksOf(size: number, blockBytes: number): number {
   return Math.ceil(size / blockBytes);
+}
+
+/** Divides the files of a builder that has no hashes yet into blocks of another size. */
+export function setBlockBytes(builder: IndexBuilder, blockBytes: number): void {
+  assert(builder.hashesLater, "the block size changes only before files are hashed");
+  if (builder.blockBytes === blockBytes) return;
+  builder.blockBytes = blockBytes;
+  builder.blockCount = 0;
+  for (let at = 0; at < builder.entryCount; at++)
+    builder.firstBlocks[at + 1] = builder.blockCount += blocksOf(builder.sizes[at] ?? 0, blockBytes);
 }
 
 /** Adds a directory by its absolute path. Files and links that are added next belong to this directory. */

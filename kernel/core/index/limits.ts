@@ -7,8 +7,8 @@ export const INDEX_BYTES_MAX = 101 * 1024 * 1024;
 /** Maximum number of entries. At about 70 bytes per line, more would exceed `INDEX_BYTES_MAX` anyway. */
 export const ENTRIES_MAX = 2_000_000;
 /**
- * Maximum number of blocks in an image (about 53 GB). Each block takes 65 bytes of the index: a space and 64 hex
- * digits.
+ * Maximum number of blocks in an image: about 53 GB, or 1.7 TB with large blocks. Each block takes 65 bytes of the index: a
+ * space and 64 hex digits.
  */
 export const BLOCKS_MAX = Math.floor(INDEX_BYTES_MAX / 65);
 /** NAME_MAX of Linux file systems. */

@@ -11,7 +11,10 @@
 import type { ImageId } from "../model/ids.ts";
 import type { ByteString } from "../base/text.ts";
 
+/** The default block size, and the only one of ciruela 0.6.12. */
 export const BLOCK_BYTES = 32_768;
+/** The block size of the `large-blocks` feature. See `block-size.ts`. */
+export const LARGE_BLOCK_BYTES = 1_048_576;
 
 /** Size of a block's weak checksum (see `sum_blocks` in `io/syscall-types.ts`). */
 export const WEAK_CHECKSUM_BYTES = 8;

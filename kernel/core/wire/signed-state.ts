@@ -25,7 +25,22 @@ export type Provenance = {
   readonly author?: Signing;
   /** The release of an image that has a manifest. The server sets it when it prepares the image. */
   readonly release?: Release;
+  /**
+   * Set if the index has large blocks. Until the server has the index, this is the sender's unverified claim. It only decides
+   * which peers are offered the version, so it does travel beside a listing.
+   */
+  readonly hasLargeBlocks?: true;
 };
+
+export function provenanceOf({ first, author, release, hasLargeBlocks }: Provenance): Provenance {
+  return {
+    ...(first && { first }),
+    ...(author && { author }),
+    ...(release && { release }),
+    ...(hasLargeBlocks && { hasLargeBlocks }),
+  };
+}
+
 export type Signing = { readonly timestamp: number; readonly signatures: readonly Uint8Array[] };
 
 /** The images of one base directory with their signed states, sorted by the UTF-8 bytes of their names. */

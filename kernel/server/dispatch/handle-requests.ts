@@ -10,7 +10,7 @@ import { directoryAt, directoryFor } from "../../boundary/config.ts";
 import { type ConnId, levelOf } from "../../core/model/ids.ts";
 import { lengthsOfRanges } from "../../core/delta/ranges.ts";
 import { rangeBytesMaxOf, responseBytesOf } from "../../core/delta/requests.ts";
-import { MTIME_BYTES } from "../../core/index/packed.ts";
+import { MTIME_BYTES, type PackedIndex } from "../../core/index/packed.ts";
 import { cachedIndex } from "../../core/index/cache.ts";
 import { cachedListing, partOfListing } from "../../reconciliation/listing-cache.ts";
 import { receiveUpload } from "../replication/admission/admission.ts";
@@ -57,6 +57,7 @@ import { announceEpoch } from "../state/replication/epoch-announcements.ts";
 import { peerAddressOf } from "../state/network-effects.ts";
 import { verifyReportedBlock } from "../maintenance/scrub/repairs.ts";
 import { localVersionOf } from "../releases/history/restore.ts";
+import { listingFor } from "../cluster/membership/large-blocks.ts";
 
 type ServedRequest = Exclude<Request, { type: "Reset" }>;
 
@@ -74,7 +75,7 @@ export function handleRequest(node: NodeState, conn: ConnId, id: number, message
     case "ReplaceDir": {
       if (!watchPath(node.receipts, conn, message, node.config.limits))
         return sendErrorResponse(node, requester, "too_many_watches");
-      const { path, image, timestamp, signatures, canary, record } = message;
+      const { path, image, timestamp, signatures, hasLargeBlocks, canary, record } = message;
       const upload: Upload = {
         sender: {
           kind: "client",
@@ -91,7 +92,7 @@ export function handleRequest(node: NodeState, conn: ConnId, id: number, message
         },
         path,
         mode: message.type === "AppendDir" ? "append" : "replace",
-        version: { timestamp, image, signatures },
+        version: { timestamp, image, signatures, ...(hasLargeBlocks && { hasLargeBlocks }) },
         ...(canary === undefined ? {} : { canary }),
         ...(record && { record }),
       };
@@ -132,7 +133,8 @@ export function handleRequest(node: NodeState, conn: ConnId, id: number, message
         (requesterKind === "unlisted" || !connSupports(node.connections, conn, feature))
       )
         return sendErrorResponse(node, requester, "not for clients");
-      const credit = creditFor(message, responseBytesMaxOf(node.connections, conn));
+      const index = requestedIndexOf(node, message);
+      const credit = creditFor(message, responseBytesMaxOf(node.connections, conn), index);
       const queued: QueuedRequest = {
         requester: { ...requester, credit },
         request: trimQueuedRequest(node, conn, requesterKind, message),
@@ -140,7 +142,7 @@ export function handleRequest(node: NodeState, conn: ConnId, id: number, message
       };
       const isHeld =
         message.type !== "GetBaseDir" && message.type !== "GetRecords" && !hasUploadAllowance(node);
-      const demand = { bytes: credit, imageBytes: prioritySizeOf(node, message), isHeld };
+      const demand = { bytes: credit, imageBytes: prioritySizeOf(message, index), isHeld };
       const decision = acquireCredit(node.serving.credit, conn, requesterKind, queued, demand);
       if (decision === "now") serve(node, queued);
       if (decision === "never") sendErrorResponse(node, requester, TOO_MANY_REQUESTS);
@@ -263,7 +265,7 @@ function rejectUnauthorised(node: NodeState, requester: Requester, message: Requ
 }
 
 /** Returns the flow-control credit, in bytes, to reserve for a response whose size is not yet known. */
-function creditFor(message: BulkRequest, blocksBytesMax: number): number {
+function creditFor(message: BulkRequest, blocksBytesMax: number, index: PackedIndex | null): number {
   if (message.type === "GetIndex" || message.type === "GetIndexAt") return INDEX_CREDIT_BYTES_MAX;
   if (message.type === "GetTimes") return MTIMES_PER_RESPONSE * MTIME_BYTES;
   if ("ranges" in message)
@@ -272,25 +274,30 @@ function creditFor(message: BulkRequest, blocksBytesMax: number): number {
       rangeBytesMaxOf(message),
       blocksBytesMax,
     );
-  if (message.type !== "GetBlocks") return CREDIT_UNIT_BYTES;
-  return Math.min(message.blocks.length * CREDIT_UNIT_BYTES, blocksBytesMax);
+  const blockBytes = index?.blockBytes ?? CREDIT_UNIT_BYTES;
+  if (message.type !== "GetBlocks") return blockBytes;
+  return Math.min(message.blocks.length * blockBytes, Math.max(blockBytes, blocksBytesMax));
 }
 
 /**
  * Returns the image size by which a request is prioritised. Listings and indexes count as 0, since downloads start with
  * them.
  */
-function prioritySizeOf(node: NodeState, message: BulkRequest): number {
-  if (message.type !== "GetBlock" && message.type !== "GetBlocks" && !("ranges" in message)) return 0;
+function prioritySizeOf(message: BulkRequest, index: PackedIndex | null): number {
+  const isForData = message.type === "GetBlock" || message.type === "GetBlocks" || "ranges" in message;
+  return isForData ? (index?.totalBytes ?? Infinity) : 0;
+}
+
+/** Returns the index of the image whose data is requested, if it is in memory. */
+function requestedIndexOf(node: NodeState, message: BulkRequest): PackedIndex | null {
+  if (message.type !== "GetBlock" && message.type !== "GetBlocks" && !("ranges" in message)) return null;
   const path = message.type === "GetBlock" ? message.hint?.path : message.path;
-  if (path === undefined || levelOf(path) < 1) return Infinity;
+  if (path === undefined || levelOf(path) < 1) return null;
   const download = node.downloads.running.get(path);
   const image = message.type === "GetBlock" ? (download?.pending.image ?? null) : message.image;
   const downloadIndex = download?.pending.image === image ? download?.index : null;
   const servedImage = image ?? getEntry(node.catalog, path).committed?.image;
-  const index =
-    downloadIndex ?? (servedImage === undefined ? null : cachedIndex(node.serving.indexes, servedImage));
-  return index?.totalBytes ?? Infinity;
+  return downloadIndex ?? (servedImage === undefined ? null : cachedIndex(node.serving.indexes, servedImage));
 }
 
 function classifyRequester(node: NodeState, conn: ConnId): "unlisted" | "peer" | "follower" {
@@ -379,7 +386,10 @@ function serve(node: NodeState, queued: QueuedRequest): void {
         type: "GetBaseDir",
         configHash,
         keepListHash,
-        listing,
+        // Only a reader requests an entry by name.
+        ...(message.part !== undefined && "name" in message.part
+          ? { listing }
+          : listingFor(node, requester.conn, listing)),
         ...plans,
         ...(isForPeer && { ...logDigestFieldOf(node), ...listingRecordsOf(node, message.path) }),
       });

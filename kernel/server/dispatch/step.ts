@@ -155,6 +155,7 @@ import { handleServicesSaved, handleSystemctlResult, runServices } from "../rele
 import { createServicesState } from "../state/releases/services.ts";
 import { handleHookStatePersisted, handleHookStatesLoaded } from "../releases/hooks/stored-results.ts";
 import { updateJoin } from "../replication/anti-entropy/join.ts";
+import { extendBlockRequests } from "../replication/downloads/large-block-transfers.ts";
 
 export type { NodeState } from "../state/node-state.ts";
 export { requiresTls } from "../cluster/auth/authenticated-peers.ts";
@@ -293,9 +294,10 @@ function handle(node: NodeState, event: Event): void {
     }
     case "decompressed":
       return routeResponse(node, handleDecompressed(node.connections, event, node.effects));
+    case "arriving":
+      return extendBlockRequests(node, event.conn);
     case "resolved":
     case "signed":
-    case "arriving":
     case "want_blocks":
       return; // these events are only delivered to clients
     case "http_got": {

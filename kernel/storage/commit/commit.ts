@@ -18,7 +18,7 @@
  */
 import { nameOf } from "../../core/model/ids.ts";
 import type { PackedIndex } from "../../core/index/packed.ts";
-import { versionOf, type UploadMode } from "../../reconciliation/version.ts";
+import { versionOf, type UploadMode, withLargeBlocks } from "../../reconciliation/version.ts";
 import type { FloorFile, VersionRef } from "../../core/wire/files/floor-file.ts";
 import type { SignedState } from "../../core/wire/signed-state.ts";
 import { usingBase } from "../io/base-directory.ts";
@@ -44,7 +44,7 @@ import {
 import { raiseFloor, readFloor } from "../database/replay-protection.ts";
 import { putHookState } from "../database/hook-state.ts";
 import { usingIndex } from "../database/index-file.ts";
-import { addReleaseToUploadRecord, readUploadRecord } from "../database/state-files.ts";
+import { readUploadRecord, completeUploadRecord } from "../database/state-files.ts";
 import { foreignName, uploadRecordFile, stateFile, statePathOf } from "../io/on-disk-names.ts";
 import { finaliseStage } from "./finalise-stage.ts";
 import { FailureBeforeSwitch, StorageRefusal, refuse } from "../io/storage-error.ts";
@@ -67,6 +67,7 @@ import {
   type Tree,
   treeOf,
 } from "../io/trees.ts";
+import { hasLargeBlocks } from "../../core/index/block-size.ts";
 
 export type CommitRequest = DiskRequest<"commit">;
 type FinaliseRequest = DiskRequest<"ready_stage">;
@@ -174,8 +175,9 @@ function* commitPendingUpload(
   const pending = yield* readUploadRecord(states, name);
   if (pending?.state.image !== image) refuse("stage_incomplete", "the version has no upload record");
   const { release } = progress.request;
-  if (release !== undefined && pending.state.release === undefined)
-    yield* addReleaseToUploadRecord(states, place.path, pending, release);
+  const state = withLargeBlocks({ ...(release && { release }), ...pending.state }, hasLargeBlocks(index));
+  if (state.release !== pending.state.release || state.hasLargeBlocks !== pending.state.hasLargeBlocks)
+    yield* completeUploadRecord(states, place.path, { ...pending, state });
   return yield* usingBase(place, (base, parents) => {
     if (progress.request.isReady !== true) progress.unflushed.push(...parents);
     return commitIn(base, states, index, pending.state, progress);

@@ -38,6 +38,7 @@ import type { DiskRequest } from "../disk-requests.ts";
 import type { Release } from "../../core/model/release.ts";
 import { ownTreeOf, readManifest, isDerivedImage } from "../../core/index/retain-manifest.ts";
 import { usingDatabase, usingDatabaseAndParents, usingDatabaseIfPresent } from "../io/database-directory.ts";
+import { hasLargeBlocks, statedBlockBytes } from "../../core/index/block-size.ts";
 
 const TAG = "index";
 const LF = 0x0a;
@@ -147,12 +148,14 @@ export function* loadCachedIndex(db: RootName, image: ImageId): StorageRoutine<P
 /**
  * Returns the text of an index for sending to a peer, after verifying it against its image ID.
  * @param textOnly  reject an index that contains a file path that is not UTF-8
+ * @param smallBlocksOnly  reject an index with large blocks
  */
 export function* readIndexText(
   db: RootName,
-  { image, textOnly }: DiskRequest<"read_index">,
+  { image, textOnly, smallBlocksOnly }: DiskRequest<"read_index">,
 ): StorageRoutine<Uint8Array> {
   const { text, index } = yield* readVerified(db, image);
+  if (smallBlocksOnly && hasLargeBlocks(index)) refuse("index_large_blocks", image);
   if (textOnly) rejectNonUtf8Paths(index);
   return text;
 }
@@ -236,7 +239,7 @@ export function* sealIndex(tree: IndexBody, older?: ReusableIndexText): StorageR
   const { text, body } = printIndexWithoutFooter(tree, older);
   const image = toHex(yield* digest(tree.hashName, body)) as ImageId;
   writeIndexFooter(text, image);
-  return { text, index: { ...tree, image, textBytes: text.length } };
+  return { text, index: { ...tree, blockBytes: statedBlockBytes(tree), image, textBytes: text.length } };
 }
 
 /** Returns the release of an image, or null if it has no manifest. */

@@ -36,7 +36,6 @@ import { refuse } from "../io/storage-error.ts";
 import type { CanaryPlan } from "../../core/model/canary-plan.ts";
 import { usingBaseIfPresent } from "../io/base-directory.ts";
 import type { DiskRequest, ImageLocation } from "../disk-requests.ts";
-import type { Release } from "../../core/model/release.ts";
 import { equalBytes } from "../../core/base/text.ts";
 import { memoiseByContent } from "../../core/base/memoise.ts";
 import { usingCreatedDatabase, usingDatabaseIfPresent } from "../io/database-directory.ts";
@@ -153,14 +152,13 @@ function* renameDraft(dir: Handle, name: string): StorageRoutine<void> {
   yield* sync(dir);
 }
 
-/** Rewrites an upload record, so that the state file that it becomes names the image's release. The commit syncs `dir`. */
-export function* addReleaseToUploadRecord(
+/** Rewrites an upload record, so that the state file that it becomes has the facts from the image's index. The commit syncs `dir`. */
+export function* completeUploadRecord(
   dir: Handle,
   path: VPath,
   { state, stage, mode, canary }: StoredUploadRecord,
-  release: Release,
 ): StorageRoutine<void> {
-  const bytes = encodeState(path, { ...state, release }, stage === null ? null : { stage, mode }, canary);
+  const bytes = encodeState(path, state, stage === null ? null : { stage, mode }, canary);
   yield* putFile(dir, uploadRecordFile(nameOf(path)), bytes, stage ?? STATE_TAG);
 }
 

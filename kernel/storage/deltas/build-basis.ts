@@ -53,7 +53,7 @@ export function* buildBasis(db: RootName, request: DiskRequest<"build_basis">): 
   const index = yield* loadCachedIndex(db, request.image);
   const [older] = yield* loadSources(db, index, [request.older]);
   const { changed, removed } =
-    older === undefined
+    older?.index.blockBytes !== BLOCK_BYTES
       ? { changed: [], removed: [] }
       : findUnusedExtents(older.index, index, request.stored);
   // Removed files get at least half of the limit. Without anchors, a changed file can still be searched by its path.

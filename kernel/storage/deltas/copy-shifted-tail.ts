@@ -12,6 +12,7 @@ import type { Handle, StorageRoutine } from "../io/syscall-types.ts";
 import { checkpoint, digest, orElse, read, using } from "../io/syscalls.ts";
 import { isStored, type PreparedStage, setStored } from "../staging/block-bitmap.ts";
 import { openOrCreate, usingParentDirectory, writeVerifiedRanges } from "../staging/block-io.ts";
+import { blockLimitOf } from "../../core/index/block-size.ts";
 
 /** The copy stops at this many mismatches in a row. One is tolerated, because files often end with a timestamp or hash. */
 const MISMATCHES_MAX = 2;
@@ -41,7 +42,7 @@ export function* copyShiftedTail(
     mismatches = isEqual ? 0 : mismatches + 1;
     if (mismatches === MISMATCHES_MAX) break;
     if (isEqual) batch.unshift({ block, offset, bytes });
-    if (batch.length < BATCH_BLOCKS) continue;
+    if (batch.length < blockLimitOf(index, BATCH_BLOCKS)) continue;
     yield* writeBatch(tail, entry, batch.splice(0));
     yield* checkpoint();
   }

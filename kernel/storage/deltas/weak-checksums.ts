@@ -9,6 +9,7 @@ import { checkpoint, root, sumBlocks } from "../io/syscalls.ts";
 import { loadIndex } from "../database/index-file.ts";
 import { partsOfPath } from "../io/on-disk-names.ts";
 import type { DiskRequest } from "../disk-requests.ts";
+import { blockLimitOf } from "../../core/index/block-size.ts";
 
 const BLOCKS_PER_CHECKPOINT = 64;
 
@@ -40,7 +41,7 @@ function* checksumRange(
   blockBytes: number,
 ): StorageRoutine<Uint8Array> {
   const sums = new Uint8Array(Math.ceil(length / blockBytes) * WEAK_CHECKSUM_BYTES);
-  const chunkBytes = BLOCKS_PER_CHECKPOINT * blockBytes;
+  const chunkBytes = blockLimitOf({ blockBytes }, BLOCKS_PER_CHECKPOINT) * blockBytes;
   for (let at = 0; at < length; at += chunkBytes) {
     if (at > 0) yield* checkpoint();
     const piece = Math.min(chunkBytes, length - at);

@@ -3,9 +3,10 @@ import type { HashName } from "../../core/index/packed.ts";
 import { equalBytes } from "../../core/base/text.ts";
 import type { Handle, StorageRoutine } from "./syscall-types.ts";
 import { checkpoint, digest, digestBlocks, read } from "./syscalls.ts";
+import { blockLimitOf } from "../../core/index/block-size.ts";
 
 /**
- * Number of blocks hashed between checkpoints, at which other routines may run. That is 8 MiB, or a few milliseconds.
+ * Number of small blocks hashed between checkpoints, at which other routines may run. That is 8 MiB, or a few milliseconds.
  */
 const BLOCKS_PER_CHECKPOINT = 256;
 
@@ -28,7 +29,7 @@ export function* digestRange(
   hashName: HashName,
 ): StorageRoutine<Uint8Array<ArrayBuffer>> {
   const hashes = new Uint8Array(Math.ceil(length / blockBytes) * 32);
-  const chunkBytes = BLOCKS_PER_CHECKPOINT * blockBytes;
+  const chunkBytes = blockLimitOf({ blockBytes }, BLOCKS_PER_CHECKPOINT) * blockBytes;
   for (let at = 0; at < length; at += chunkBytes) {
     if (at > 0) yield* checkpoint();
     const piece = Math.min(chunkBytes, length - at);

@@ -43,6 +43,8 @@ export type FileStat = {
   readonly changed: string;
   /** True if the file uses less disk space than its size, because it is sparse or compressed. */
   readonly hasHoles: boolean;
+  /** The file system's block size (`st_blksize`), to which a clone must be aligned. Absent where nothing is cloned. */
+  readonly alignment?: number;
 };
 
 /**

@@ -43,10 +43,7 @@ export type ReusedImage = { readonly tree: Tree; readonly path: VPath; readonly 
 /** A file in an already committed image that may supply data for the stage. */
 export type SourceFile = { readonly source: ReusedImage; readonly entry: number };
 
-/**
- * Loads the indexes of the source images. Skips any that are unreadable, or that use another block size or hash
- * algorithm.
- */
+/** Loads the indexes of the source images. Skips any that are unreadable, or that use another hash algorithm. */
 export function* loadSources(
   db: RootName,
   index: PackedIndex,
@@ -56,9 +53,8 @@ export function* loadSources(
   for (const { path, image } of sources) {
     try {
       const sourceIndex = yield* loadCachedIndex(db, image);
-      if (sourceIndex.hashName === index.hashName && sourceIndex.blockBytes === index.blockBytes) {
+      if (sourceIndex.hashName === index.hashName)
         found.push({ tree: liveTree(nameOf(path)), path, index: sourceIndex });
-      }
     } catch (failure) {
       if (!(failure instanceof StorageRefusal) && !(failure instanceof FsFailure)) throw failure;
     }
@@ -138,11 +134,14 @@ export function* linkByContent(
 
 /**
  * Returns true if two files may share a block. The result is exact for single-block files, which are the most common;
- * larger files are assumed to.
+ * larger files are assumed to, if they have the same block size.
  */
 function sharesBlocks(index: PackedIndex, entry: number, { source, entry: from }: SourceFile): boolean {
   const areSmall = Math.max(sizeOf(index, entry), sizeOf(source.index, from)) <= index.blockBytes;
-  return !areSmall || sameContent(index, entry, source.index, from);
+  return (
+    (!areSmall && source.index.blockBytes === index.blockBytes) ||
+    sameContent(index, entry, source.index, from)
+  );
 }
 
 /**

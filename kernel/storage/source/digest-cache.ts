@@ -58,6 +58,7 @@ export function isWorthCaching({ entryCount, totalBytes }: IndexBody): boolean {
  */
 export type CacheLookupInput = {
   readonly shelf: ScanCacheLocation;
+  /** Null if there is no cache, or its hashes are for another block size. */
   readonly cached: CachedScan | null;
   readonly observed: Observations;
   readonly listed: number;
@@ -68,7 +69,8 @@ export function lookUpCachedDigests(
   tree: IndexBody,
   { shelf, cached, observed, listed }: CacheLookupInput,
 ): DigestCacheLookup {
-  const { stamps, flags, cached: runs } = observed;
+  const { stamps, flags } = observed;
+  const runs = cached === null ? [] : observed.cached;
   const found = new Uint8Array(tree.entryCount).fill(1);
   for (const { before, after, count } of runs)
     if (cached !== null) copyDigests(cached.tree, before, count, tree, after);

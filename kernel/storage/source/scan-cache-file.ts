@@ -7,7 +7,6 @@
  * absent.
  */
 import type { IndexBody } from "../../core/index/builder.ts";
-import { BLOCK_BYTES } from "../../core/index/packed.ts";
 import { equalBytes } from "../../core/base/text.ts";
 import {
   type FileName,
@@ -33,6 +32,7 @@ import {
   using,
   write,
 } from "../io/syscalls.ts";
+import { BLOCK_SIZES } from "../../core/index/block-size.ts";
 
 /** The location of one source's scan cache: a file in a directory that is private to the user. */
 export type ScanCacheLocation = { readonly directory: RootName; readonly file: FileName };
@@ -60,7 +60,8 @@ const MODE = 0o600;
 export const SCAN_CACHE_SUFFIX = ".digests";
 const TEMPORARY_SUFFIX = ".new";
 /** The file header: the magic number "cird", the format version, a byte-order marker and the block size. */
-const HEADER = [0x64726963, 3, 0x01020304, BLOCK_BYTES] as const;
+const headerOf = (blockBytes: number): readonly number[] => [0x64726963, 3, 0x01020304, blockBytes];
+const HEADER_WORDS = 4;
 /**
  * The typed arrays in a scan cache file, in the order in which they are stored. The widest element types come first, so
  * that every array is aligned.
@@ -84,7 +85,7 @@ type Arrays = Pick<IndexBody & CachedScan, keyof typeof ARRAYS>;
 const NAMES = Object.keys(ARRAYS) as readonly (keyof Arrays)[];
 const HASH_BYTES = 32;
 const WORD_BYTES = 4;
-const DIGESTS_OFFSET = Math.ceil((HEADER.length + NAMES.length) / 2) * 2 * WORD_BYTES;
+const DIGESTS_OFFSET = Math.ceil((HEADER_WORDS + NAMES.length) / 2) * 2 * WORD_BYTES;
 const DATA_OFFSET = DIGESTS_OFFSET + NAMES.length * HASH_BYTES;
 
 /** Reads a scan cache file. Returns null if it is missing or unusable for any reason. */
@@ -106,11 +107,12 @@ function* parse(bytes: Uint8Array): StorageRoutine<CachedScan | null> {
   const whole = bytes.byteOffset % 8 === 0 ? bytes : Uint8Array.from(bytes);
   const buffer = whole.buffer as ArrayBuffer;
   const words = new Uint32Array(buffer, whole.byteOffset, DIGESTS_OFFSET / WORD_BYTES);
-  if (HEADER.some((word, at) => words[at] !== word)) return null;
+  const blockBytes = BLOCK_SIZES.find((size) => headerOf(size).every((word, at) => words[at] === word));
+  if (blockBytes === undefined) return null;
   const found: Partial<Record<keyof Arrays, unknown>> = {};
   let end = DATA_OFFSET;
   for (const [at, name] of NAMES.entries()) {
-    const [start, count = 0] = [end, words[HEADER.length + at]];
+    const [start, count = 0] = [end, words[HEADER_WORDS + at]];
     end += count * ARRAYS[name].BYTES_PER_ELEMENT;
     if (end > whole.length) return null;
     const hash = yield* digest("blake2b/256", whole.subarray(start, end));
@@ -125,7 +127,7 @@ function* parse(bytes: Uint8Array): StorageRoutine<CachedScan | null> {
   return {
     stamps,
     text,
-    tree: { ...arrays, ...counts, hashName: "blake2b/256", blockBytes: BLOCK_BYTES, totalBytes: 0 },
+    tree: { ...arrays, ...counts, hashName: "blake2b/256", blockBytes, totalBytes: 0 },
   };
 }
 
@@ -141,7 +143,9 @@ export function* writeScanCache(
     return;
   }
   const header = new Uint8Array(DATA_OFFSET);
-  header.set(bytesIn(Uint32Array.of(...HEADER, ...NAMES.map((name) => arrays[name].length))));
+  header.set(
+    bytesIn(Uint32Array.of(...headerOf(tree.blockBytes), ...NAMES.map((name) => arrays[name].length))),
+  );
   for (const [at, part] of parts.entries())
     header.set(yield* digest("blake2b/256", part), DIGESTS_OFFSET + at * HASH_BYTES);
   yield* orElse(null, replace(location, [header, ...parts]));

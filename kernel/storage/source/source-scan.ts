@@ -41,6 +41,8 @@ export type ScannedTree = Extract<DiskValue, { kind: "tree" }>;
 
 export type SourceScan = {
   readonly root: RootName;
+  /** The prescribed block size, if any. */
+  readonly blockBytes: number | undefined;
   /** The number of the current scan attempt, starting at 1. */
   attempt: number;
   /** The hashes from the last failed scan, which the next attempt reuses for unchanged files. */
@@ -94,8 +96,8 @@ export type ScanOutcome =
 
 const CONTINUES: ScanOutcome = { kind: "continues" };
 
-export function createScan(root: RootName): SourceScan {
-  return { root, attempt: 1, previous: null, phase: { kind: "waiting", until: 0 as MonoMs } };
+export function createScan(root: RootName, blockBytes?: number): SourceScan {
+  return { root, blockBytes, attempt: 1, previous: null, phase: { kind: "waiting", until: 0 as MonoMs } };
 }
 
 /** Returns the delay before rescanning after attempt number `attempt`, or null if that was the last attempt. */
@@ -117,10 +119,15 @@ export function scanResumesAt({ phase }: SourceScan): MonoMs {
 
 /** Advances the scan, and returns the disk requests to start now. */
 export function planScan(scan: SourceScan, now: MonoMs): readonly ScanRequest[] {
-  const { root, phase } = scan;
+  const { root, blockBytes, phase } = scan;
   if (phase.kind === "waiting" && now >= phase.until) {
     scan.phase = { kind: "walking" };
-    return [{ step: { kind: "walk" }, request: { kind: "walk", root } }];
+    return [
+      {
+        step: { kind: "walk" },
+        request: { kind: "walk", root, ...(blockBytes !== undefined && { blockBytes }) },
+      },
+    ];
   }
   if (phase.kind !== "digesting") return [];
   const { pass } = phase;

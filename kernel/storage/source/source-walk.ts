@@ -15,12 +15,11 @@ import {
   addDirectory,
   addFile,
   addLink,
-  blocksOf,
   build,
   createBuilder,
   ensureCapacity,
 } from "../../core/index/builder.ts";
-import { BLOCKS_MAX, DEPTH_MAX, ENTRIES_MAX, PATH_BYTES_MAX } from "../../core/index/limits.ts";
+import { DEPTH_MAX, ENTRIES_MAX, PATH_BYTES_MAX } from "../../core/index/limits.ts";
 import { BLOCK_BYTES, KIND_EXECUTABLE } from "../../core/index/packed.ts";
 import { entryOf, baseNameOf, pathOf, sizeOf } from "../../core/index/accessors.ts";
 import { type ByteString, concatChunks } from "../../core/base/text.ts";
@@ -30,7 +29,6 @@ import {
   FsFailure,
   type Handle,
   type BatchStat,
-  type RootName,
   FINGERPRINT_WORDS,
   type StorageRoutine,
 } from "../io/syscall-types.ts";
@@ -49,13 +47,7 @@ import {
 } from "../io/syscalls.ts";
 import { digestRange } from "../io/hash-blocks.ts";
 import { lookUpCachedDigests, isWorthCaching } from "./digest-cache.ts";
-import {
-  createExclusions,
-  type ExclusionRules,
-  type Exclusions,
-  type NameFilter,
-  type Precompose,
-} from "./exclusions.ts";
+import { createExclusions, type Exclusions, type NameFilter, type Precompose } from "./exclusions.ts";
 import { enterDirectory } from "./ignore-files.ts";
 import {
   addEntryFlags,
@@ -83,8 +75,9 @@ import { matchesBlockHash, usingFileAt } from "../staging/block-io.ts";
 import { refuse } from "../io/storage-error.ts";
 import type { DiskRequest } from "../disk-requests.ts";
 import type { DiskValueFields } from "../disk-results.ts";
-import { readScanCache, type ScanCacheLocation } from "./scan-cache-file.ts";
+import { readScanCache } from "./scan-cache-file.ts";
 import { isSameExceptCtime, type Observations, UNCACHEABLE } from "./stat-fingerprints.ts";
+import { checkFileSize, chooseBlockSize } from "./choose-block-size.ts";
 
 const EXECUTABLE_BIT = 0o100;
 /** The setuid and setgid mode bits. */
@@ -98,20 +91,23 @@ type ReadSourceRequest = DiskRequest<"read_source">;
 
 /**
  * Lists a source directory recursively, without hashing its files.
+ * @param blockBytes  the block size; by default, the smaller one with which the index fits
  * @param shelf  the scan cache of an earlier upload, so that only changed entries need to be listed and hashed
  * @param rules  the exclusions to apply; without them, ignore files have no effect either
  */
 export function* walkSource(
-  rootName: RootName,
-  shelf?: ScanCacheLocation,
-  rules?: ExclusionRules,
+  { root: rootName, blockBytes, shelf, rules }: Omit<DiskRequest<"walk">, "kind">,
   precompose?: Precompose,
 ): StorageRoutine<DiskValueFields<"tree">> {
   const top = yield* repinRoot(rootName);
   const cached = shelf === undefined ? null : yield* readScanCache(shelf);
   const { nowMs: startedAtMs } = yield* statNames(top, []);
   const entries = cached?.tree.entryCount ?? BATCH_FILES_MAX;
-  const builder = createBuilder("blake2b/256", BLOCK_BYTES, true, { entries, directories: 64, blocks: 0 });
+  const builder = createBuilder("blake2b/256", cached?.tree.blockBytes ?? BLOCK_BYTES, true, {
+    entries,
+    directories: 64,
+    blocks: 0,
+  });
   const names = { skipped: [], closed: [], privileged: [] };
   const merge = createCacheMerge(builder, cached);
   const state: WalkState = {
@@ -129,9 +125,9 @@ export function* walkSource(
     state.closed.push("/" as ByteString);
   yield* walkDirectory(top, { prefix: "/" as ByteString, depth: 0, isPrivate: false }, state);
   flushCachedRange(merge);
-  // Check the limits again, because entries copied from the cache were not checked individually.
+  // Check the limit again, because entries copied from the cache were not checked individually.
   checkEntries(builder.entryCount);
-  checkSize(builder, pathOf(builder, builder.entryCount - 1), 0);
+  chooseBlockSize(builder, blockBytes);
   const tree = build(builder);
   const words = tree.entryCount * FINGERPRINT_WORDS;
   const observed: Observations = {
@@ -144,9 +140,10 @@ export function* walkSource(
   const applied = exclusions === null ? {} : { exclusions: { rules: exclusions.rules, excluded } };
   const walked = { tree, observed, ...names, ...applied };
   if (shelf === undefined || !isWorthCaching(tree)) return walked;
+  const usable = cached?.tree.blockBytes === tree.blockBytes ? cached : null;
   return {
     ...walked,
-    known: lookUpCachedDigests(tree, { shelf, cached, observed, listed: state.listed }),
+    known: lookUpCachedDigests(tree, { shelf, cached: usable, observed, listed: state.listed }),
   };
 }
 
@@ -296,7 +293,7 @@ function* addNames(
     recordObservation(merge, builder.entryCount, found, position);
     if (kind === "link") addLink(builder, name, yield* withSourceEntry(path, readLink(dir, name)));
     else {
-      checkSize(builder, path, size);
+      checkFileSize(builder, path, size);
       const executable = (mode & EXECUTABLE_BIT) !== 0;
       if (executable && (mode & PRIVILEGE_BITS) !== 0) state.privileged.push(path);
       addFile(builder, name, executable, size);
@@ -317,18 +314,6 @@ function pause(state: WalkState): StorageRoutine<void> {
 
 function checkEntries(count: number): void {
   if (count > ENTRIES_MAX) throw new FsFailure("unsupported", "list", "too many entries");
-}
-
-/**
- * Rejects a file that would exceed the block limit. This must precede allocating its hashes, because a sparse file can
- * have any size.
- */
-function checkSize({ blockCount, blockBytes }: IndexBuilder, path: ByteString, size: number): void {
-  if (blockCount + blocksOf(size, blockBytes) <= BLOCKS_MAX) return;
-  refuse(
-    "index_too_large",
-    `${path} is ${size} bytes, and the limit for all files together is ${BLOCKS_MAX * blockBytes}`,
-  );
 }
 
 /**

@@ -87,6 +87,7 @@ import { isWorthWatching } from "../commit/sync-tree.ts";
 import { type Base, liveTree, openTree, treeOf } from "../io/trees.ts";
 import { findAddedFiles } from "./added-files.ts";
 import { assignRealPath, isResumable, resetStage } from "./stage-reuse.ts";
+import { blockLimitOf } from "../../core/index/block-size.ts";
 
 /**
  * The mode of a stage directory until its commit, which changes it before the first sync. Linux reports lost writes
@@ -456,6 +457,6 @@ function* rewriteBlocks(
     if (!isStored(stored, block)) continue;
     const { offset, length } = locateBlock(index, block);
     yield* write(file, offset, yield* read(file, offset, length));
-    if (block % BLOCKS_PER_CHECKPOINT === 0) yield* checkpoint();
+    if (block % blockLimitOf(index, BLOCKS_PER_CHECKPOINT) === 0) yield* checkpoint();
   }
 }

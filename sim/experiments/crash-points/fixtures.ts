@@ -1,7 +1,7 @@
 /** Fixtures for the crash-point sweep: the test images, and the sequence of disk requests that uploads one of them. */
 import type { UploadMode } from "../../../kernel/reconciliation/version.ts";
 import type { ImageId, UnixMs, VPath } from "../../../kernel/core/model/ids.ts";
-import type { PackedIndex } from "../../../kernel/core/index/packed.ts";
+import { type PackedIndex, BLOCK_BYTES, LARGE_BLOCK_BYTES } from "../../../kernel/core/index/packed.ts";
 import { hashOfBlock, pathOf, locateBlock } from "../../../kernel/core/index/accessors.ts";
 import type { FileSystem, RootName } from "../../../kernel/storage/io/syscall-types.ts";
 import {
@@ -95,10 +95,13 @@ function buildContent(entries: Readonly<Record<string, string>>): Map<string, Co
   return content;
 }
 
-function buildFixtureImage(content: Content): FixtureImage {
+function buildFixtureImage(content: Content, blockBytes = BLOCK_BYTES): FixtureImage {
   const disk = createSweepDisk("weak");
   writeGeneratedTree(disk, SOURCE_ROOT, content);
-  const { tree } = expectDiskValue("tree", performDiskRequest(disk, { kind: "walk", root: SOURCE_ROOT }));
+  const { tree } = expectDiskValue(
+    "tree",
+    performDiskRequest(disk, { kind: "walk", root: SOURCE_ROOT, blockBytes }),
+  );
   const request: DiskRequest = {
     kind: "digest_files",
     root: SOURCE_ROOT,
@@ -149,6 +152,11 @@ export const VARIED_NEW_IMAGE = buildFixtureImage(
     "in/side/empty/": "",
   }).set("none", { kind: "file", bytes: new Uint8Array(0), executable: true }),
 );
+/** Replaces `OLD_IMAGE`, with the other block size. */
+export const LARGE_BLOCKS_IMAGE = buildFixtureImage(
+  buildContent({ same: "same ".repeat(60), tool: "#!large ".repeat(4_200) }),
+  LARGE_BLOCK_BYTES,
+);
 /** Every image that the scenarios use. */
 export const FIXTURE_IMAGES: readonly FixtureImage[] = [
   OLD_IMAGE,
@@ -162,6 +170,7 @@ export const FIXTURE_IMAGES: readonly FixtureImage[] = [
   IMAGE_C,
   VARIED_IMAGE,
   VARIED_NEW_IMAGE,
+  LARGE_BLOCKS_IMAGE,
 ];
 
 export const fixtureLocationOf = (path: VPath): ImageLocation => ({ path, root: IMAGES_ROOT });

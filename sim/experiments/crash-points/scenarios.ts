@@ -42,6 +42,7 @@ import {
   IMAGE_A,
   IMAGE_B,
   IMAGE_C,
+  LARGE_BLOCKS_IMAGE,
   fixtureLocationOf,
   type FixtureUpload,
   SIGNATURE_TIMESTAMPS,
@@ -377,6 +378,7 @@ export const SWEEP_SCENARIOS: readonly SweepScenario[] = [
     requests: () => replaceRequests({ isDrafted: true }),
   })),
   defineScenario("equal files", () => replacedBy(DUPLICATE_FILES_IMAGE)),
+  defineScenario("large blocks", () => replacedBy(LARGE_BLOCKS_IMAGE)),
   defineScenario("removal", () => ({ after: null, requests: removalRequests })),
   defineScenario("collection", (disk) => {
     performDiskRequest(disk, { kind: "store_index", image: NEW_IMAGE.index.image, text: NEW_IMAGE.text });

@@ -231,6 +231,13 @@ export function available({ model, limits, clients }: CheckedRun): Invariant {
         return rivals.some((each) => isOlder(signature, each)) || hasRival;
       case "index_not_text":
         return !hasOnlyUtf8Names(signature.content);
+      case "large_blocks_unsupported":
+        return (
+          model.hasLargeBlocks(image) &&
+          [...configs, clients.get(signature.client)].some(
+            (each) => each?.features.includes("large-blocks") === false,
+          )
+        );
       case "index_conflict":
         return configs.some(({ folds }) => folds === true);
       case "cant_fetch_index":

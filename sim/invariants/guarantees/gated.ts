@@ -107,7 +107,7 @@ export function gated({ model }: CheckedRun): Invariant {
     onFact(fact) {
       if (fact.kind === "tree_changed") onTreeChanged(fact);
       if (fact.kind === "disk_replaced") deleteHost(fact.host, afterDue);
-      if (!("image" in fact)) return;
+      if (!("image" in fact) || fact.kind === "indexed") return;
       const { host, path, image } = fact;
       if (fact.kind === "hook_started") {
         const isVisible =

@@ -20,6 +20,7 @@ import { consistentReports } from "./upload-reports.ts";
 import { durableVotes } from "./votes.ts";
 import { truthfulOutput } from "./truthful-output.ts";
 import { faithfulWatchers } from "./watch-reports.ts";
+import { withheldLargeBlocks } from "./large-blocks.ts";
 
 export const PROTOCOL_INVARIANTS: readonly InvariantFactory[] = [
   watchModifiedFiles,
@@ -28,6 +29,7 @@ export const PROTOCOL_INVARIANTS: readonly InvariantFactory[] = [
   accountedPaths,
   foundedErrors,
   correctMessages,
+  withheldLargeBlocks,
   immutableFiles,
   adoptedTimes,
   limitedTraffic,

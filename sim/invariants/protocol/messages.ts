@@ -41,15 +41,18 @@ const IMAGE_ID_OFFSET = -65;
 
 export const correctMessages: InvariantFactory = ({ model, crypto }) => {
   const connectionsOf = perProcess(() => new Map<number, Connection>());
-  const blocksFor = ({ body }: DecodedFrame): readonly Uint8Array[] =>
-    blocksOf(model.contentOf(cborFieldOf(body, "path") as string, hexFieldOf(body, "image") ?? ""));
+  const blocksFor = ({ body }: DecodedFrame): readonly Uint8Array[] => {
+    const image = hexFieldOf(body, "image") ?? "";
+    return blocksOf(model.contentOf(cborFieldOf(body, "path") as string, image), model.blockBytesOf(image));
+  };
 
   function checkBlockRequest(host: string, request: DecodedFrame, features: readonly string[]): void {
     const [numbers, blocks] = [blockNumbersOf(request.body), blocksFor(request)];
     const kibibytes = sum(numbers, (number) => blocks[number]?.length ?? 0) / 1_024;
+    const isLarge = model.hasLargeBlocks(hexFieldOf(request.body, "image") ?? "");
     if (
       numbers.length > (features.includes("compression") ? 256 : 64) ||
-      kibibytes > (features.includes("long-answers") ? 1_024 : 256)
+      kibibytes > (features.includes("long-answers") || isLarge ? 1_024 : 256)
     )
       throw new Violation("not_offered", `${host} requested more blocks at once than the peer can return`);
     const distinct = new Set(numbers.map((number) => blocks[number] && crypto.shared(blocks[number])));
@@ -143,7 +146,8 @@ function isOffered({ kind, type, body }: DecodedFrame, features: readonly string
     features.includes(feature) || fields.every((field) => cborFieldOf(body, field) === null);
   if (type.startsWith("GetIndex") && !allows("index-differences", "sums", "id_only", "difference"))
     return false;
-  if (!allows("records", "record")) return false;
+  if (!allows("records", "record") || !allows("large-blocks", "large_blocks", "block_size_changes"))
+    return false;
   if (kind === "notification" && !allows("small-changes", "change", "count")) return false;
   if (kind === "response") return allows("compression", "length", "held");
   return LEGACY_TYPES.test(type) || features.some((feature) => TYPES_BY_FEATURE[feature]?.includes(type));

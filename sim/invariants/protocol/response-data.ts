@@ -7,27 +7,29 @@ import type { Content } from "../../world/disk/content/generated-trees.ts";
 import { blockNumbersOf, cborFieldOf, type DecodedCbor, type DecodedFrame } from "../frame-decoder.ts";
 import { getOrCreate } from "../tables.ts";
 
-export const BLOCK_BYTES = 32_768;
 const UNIT_BYTES = 256;
 const UNITS_PER_BLOCK = 128;
 const MULTIPLIER = 0x9e3779b1;
 const FINGERPRINT_BYTES = 128;
 
-const blockCache = new WeakMap<Content, readonly Uint8Array[]>();
+const blockCache = new WeakMap<Content, Map<number, readonly Uint8Array[]>>();
 
 /** Returns the blocks in index order: a directory's files sorted by name, then each subdirectory recursively. */
-export function blocksOf(content: Content | null): readonly Uint8Array[] {
+export function blocksOf(content: Content | null, blockBytes: number): readonly Uint8Array[] {
   if (content === null) return [];
   const sortKeyOf = (path: string): string => `/${path}`.replace(/\/(?=.*\/)/gs, "\0d").replace("/", "\0a");
-  return getOrCreate(blockCache, content, () =>
-    [...content]
-      .flatMap(([path, entry]) => (entry.kind === "file" ? [{ key: sortKeyOf(path), ...entry }] : []))
-      .toSorted((a, b) => (a.key < b.key ? -1 : 1))
-      .flatMap(({ bytes }) =>
-        Array.from({ length: Math.ceil(bytes.length / BLOCK_BYTES) }, (_, at) =>
-          bytes.subarray(at * BLOCK_BYTES, (at + 1) * BLOCK_BYTES),
+  return getOrCreate(
+    getOrCreate(blockCache, content, () => new Map()),
+    blockBytes,
+    () =>
+      [...content]
+        .flatMap(([path, entry]) => (entry.kind === "file" ? [{ key: sortKeyOf(path), ...entry }] : []))
+        .toSorted((a, b) => (a.key < b.key ? -1 : 1))
+        .flatMap(({ bytes }) =>
+          Array.from({ length: Math.ceil(bytes.length / blockBytes) }, (_, at) =>
+            bytes.subarray(at * blockBytes, (at + 1) * blockBytes),
+          ),
         ),
-      ),
   );
 }
 

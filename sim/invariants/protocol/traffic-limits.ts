@@ -5,7 +5,6 @@ import { type InvariantFactory, perProcess } from "../invariant.ts";
 import { getOrCreate } from "../tables.ts";
 import { Violation, type ViolationCode } from "../violation.ts";
 import { hasTrueMessages } from "./preconditions.ts";
-import { BLOCK_BYTES } from "./response-data.ts";
 
 /** A leaky bucket. */
 type Bucket = { level: number; at: number };
@@ -92,7 +91,7 @@ export const limitedTraffic: InvariantFactory = ({ model }) => {
         if (rate === null || !(data instanceof Uint8Array) || !BULK_TYPES.test(frame.type)) continue;
         traffic.largest = Math.max(traffic.largest, data.length);
         // A download rounds its allowance up to whole blocks.
-        const burst = rate * BURST + traffic.largest + (frame === received ? BLOCK_BYTES : 0);
+        const burst = rate * BURST + traffic.largest + (frame === received ? model.largestBlockBytes() : 0);
         if (fill(name, data.length, rate) > burst && hasTrueMessages(model))
           fail("too_fast", `exceeded its ${name} of ${rate} bytes per second`);
       }

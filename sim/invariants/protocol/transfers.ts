@@ -2,7 +2,7 @@
 import { sum } from "../../../kernel/core/base/iterables.ts";
 import { hasStored } from "../../../kernel/block-scheduling/download-state.ts";
 import type { DiskRequest } from "../../../kernel/storage/disk-requests.ts";
-import { imageOf } from "../../model/facts.ts";
+import { imageOf, SMALL_BLOCK_BYTES } from "../../model/facts.ts";
 import { runningStateOf } from "../../runner/observation/inspect-server.ts";
 import { blockNumbersOf, cborFieldOf, hexFieldOf } from "../frame-decoder.ts";
 import type { ConnectionFrame } from "../dispatch.ts";
@@ -25,11 +25,15 @@ export const minimalTransfers: InvariantFactory = ({ model, crypto }) => {
   /** Returns the size of the distinct blocks in the files that differ from those of `base`. */
   function newBytesOf(path: string, image: string, base: string): number {
     const before = model.contentOf(path, base);
+    const blockBytes = model.blockBytesOf(image);
+    const reusedBytesMax = blockBytes === model.blockBytesOf(base) ? Infinity : SMALL_BLOCK_BYTES;
     const changed = [...(model.contentOf(path, image) ?? [])].filter(
-      ([name, entry]) => !isSameEntry(entry, before?.get(name)),
+      ([name, entry]) =>
+        !isSameEntry(entry, before?.get(name)) ||
+        (entry.kind === "file" && entry.bytes.length > reusedBytesMax),
     );
     return sum(
-      new Set(blocksOf(new Map(changed)).map((block) => crypto.shared(block))),
+      new Set(blocksOf(new Map(changed), blockBytes).map((block) => crypto.shared(block))),
       ({ length }) => length,
     );
   }

@@ -10,7 +10,6 @@ import { findBrokenLaw, type Laws } from "../tables.ts";
 import { Violation } from "../violation.ts";
 import { isOlder } from "../../model/facts.ts";
 import { hasFixedLayout, hasFullMesh, hasIntactDisk, hasTrueMessages } from "./preconditions.ts";
-import { BLOCK_BYTES } from "./response-data.ts";
 
 /** The bytes that a process has sent as whole blocks, and those that it has logged for its finished downloads. */
 type Totals = Record<"served" | "fetched" | "linked", number>;
@@ -40,10 +39,10 @@ const nameOf = ({ servers }: Model, id: string): string =>
 const LAWS: Laws<Server> = {
   "byte counters": ({ totals, metric }) =>
     all(Object.entries(totals), ([kind, bytes]) => metric(`${kind}_bytes_total`) >= bytes),
-  "block counters": ({ totals, transfer: { served, fetched, reused, linked } }) =>
-    totals.served <= served.blocks * BLOCK_BYTES &&
-    linked.bytes <= linked.blocks * BLOCK_BYTES &&
-    fetched.bytes + reused.bytes <= (fetched.blocks + reused.blocks) * BLOCK_BYTES,
+  "block counters": ({ model, totals, transfer: { served, fetched, reused, linked } }) =>
+    totals.served <= served.blocks * model.largestBlockBytes() &&
+    linked.bytes <= linked.blocks * model.largestBlockBytes() &&
+    fetched.bytes + reused.bytes <= (fetched.blocks + reused.blocks) * model.largestBlockBytes(),
   "number of images": ({ name, model, metric }) =>
     model.config(name).clean !== null ||
     metric("downloads") > 0 ||

@@ -119,7 +119,7 @@ function* changeThroughMount(run: ChangeRun): UpdateRoutine<Change["ending"]> {
   const original = observer.contentOf(mounted.index.image);
   const content = withChangeFile(original, verb);
   const ownFiles = changedEntries(content, original);
-  const changed = sealedTreeOf(run, content);
+  const changed = sealedTreeOf(run, content, mounted.index.blockBytes);
   let current: BaseVersion = mounted;
   const cluster: CommitCluster<MountTree, null> = {
     ...createVersionQueries(settings),
@@ -131,7 +131,7 @@ function* changeThroughMount(run: ChangeRun): UpdateRoutine<Change["ending"]> {
     *replace(next, replaced, options, deadlineMs) {
       run.content = next.content;
       const others = new Map([...next.content].filter(([path]) => !ownFiles.has(path)));
-      const part = buildPartialUpload(next.content, others);
+      const part = buildPartialUpload(next.content, others, next.tree.blockBytes);
       const source: ReplaceSource = {
         source: writeSource(run, part.files),
         prepared: preparedTreeOf(part, run.crypto),
@@ -166,7 +166,11 @@ function* changeThroughMount(run: ChangeRun): UpdateRoutine<Change["ending"]> {
           // A merge omits our files if a later version seems to have reverted them. `change_lost` judges that.
           const isLater = (current.provenance.timestamp ?? 0) > (mounted.provenance.timestamp ?? 0);
           const added = isLater && isSameTree(tree, current.index) ? [] : ownFiles;
-          const merged = sealedTreeOf(run, new Map([...observer.contentOf(current.index.image), ...added]));
+          const merged = sealedTreeOf(
+            run,
+            new Map([...observer.contentOf(current.index.image), ...added]),
+            tree.blockBytes,
+          );
           assert(isSameTree(tree, merged.tree), "a merge adds the mount's files to the current version");
           yield* sleep(0);
           return merged;
@@ -187,8 +191,9 @@ function* changeThroughMount(run: ChangeRun): UpdateRoutine<Change["ending"]> {
 export function sealedTreeOf(
   { client, disk, crypto }: UpdateClient,
   content: Content,
+  blockBytes?: number,
 ): MountTree & { readonly index: PackedIndex } {
-  const { tree } = preparedTreeOf(buildPartialUpload(content, content), crypto);
+  const { tree } = preparedTreeOf(buildPartialUpload(content, content, blockBytes), crypto);
   const sealed = runRoutine(disk, routineFor({ kind: "seal_index", tree }, { db: client.db }));
   assert(sealed.ok && sealed.value.kind === "sealed", "sealing a tree returns its index");
   const { index } = sealed.value;

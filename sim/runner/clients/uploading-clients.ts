@@ -135,7 +135,8 @@ function partOfUpload(
 ): PartialUpload | null {
   const before = old === null ? undefined : cluster.clients.get(old);
   if (isPart === undefined || caches === true || before === undefined || before.known !== null) return null;
-  return buildPartialUpload(content, contentOfUpload(before.upload));
+  const blockBytes = cluster.model.blockBytesOf(cluster.signed.get(before.name)?.image ?? "");
+  return buildPartialUpload(content, contentOfUpload(before.upload), blockBytes);
 }
 
 function changingSourceOf(

@@ -102,7 +102,7 @@ export function addNode(
     commandOf: (run, prng) => simulateHook(cluster, name, run, prng),
     ...(units && { systemd: installUnits(cluster, name, units) }),
   });
-  if (script.cluster.hasClones === true) host.disk.enableCloning();
+  if (script.cluster.hasClones === true) host.disk.enableCloning(script.cluster.hasWideClones && 128 * 1024);
   host.disk.makeRoot(DB_ROOT);
   host.disk.makeRoot(IMAGES_ROOT, IMAGES_DEVICE);
   if (layout !== undefined) host.disk.makeRoot(VERSIONS_ROOT, IMAGES_DEVICE);

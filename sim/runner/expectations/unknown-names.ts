@@ -18,7 +18,7 @@ const CLIENT_EVENTS = [
 const REPORT_TYPES: Readonly<Record<UploaderReport["type"], 0>> = {
   scan: 0, scanned: 0, rescan: 0, fetching: 0, progress: 0, waiting: 0, membership: 0, accepted: 0, rejected: 0, received: 0,
   aborted: 0, hooks: 0, safe: 0, whole: 0, confirmed: 0, clocks: 0, delayed: 0, added_files: 0, code_in_place: 0, minority: 0, slow_clock: 0, unguarded: 0, voters: 0, unreachable: 0,
-  finished: 0, error: 0,
+  block_size_changed: 0, low_space: 0, deadline_at_risk: 0, finished: 0, error: 0,
 };
 
 type Vocabulary = Readonly<Partial<Record<Subject, readonly string[]>>>;

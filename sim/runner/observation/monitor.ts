@@ -5,7 +5,7 @@ import { combineHandlers, createStepDecoder, parseTraceEvent } from "../../invar
 import { GUARANTEES, TREE_GUARANTEES } from "../../invariants/guarantees/all.ts";
 import type { CheckedRun, Invariant, InvariantFactory, Pending } from "../../invariants/invariant.ts";
 import { PROTOCOL_INVARIANTS } from "../../invariants/protocol/all.ts";
-import type { Fact, Impairment } from "../../model/facts.ts";
+import { type Fact, type Impairment, SMALL_BLOCK_BYTES } from "../../model/facts.ts";
 import { recordCluster } from "../../model/membership.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import { DB_ROOT } from "../../world/network/addresses.ts";
@@ -82,6 +82,10 @@ export function createMonitor(
     onStep(host, event, effects) {
       if (!runsKernel) return;
       const step = decodeStep(host.name, event, effects);
+      if (event.kind === "disk_done" && event.result.ok && event.result.value.kind === "sealed") {
+        const { image, blockBytes } = event.result.value.index;
+        if (blockBytes !== SMALL_BLOCK_BYTES) record({ kind: "indexed", image, blockBytes });
+      }
       if (event.kind === "disk_done") onDiskResult(host, event.result);
       if (step.finished?.request.kind === "adopt") reviewTrees(host, "recovery");
       if (model.servers.has(host.name)) recordUnitResults(host);

@@ -45,6 +45,7 @@ import type {
 import { MILLISECOND } from "../../world/hosts/timeline.ts";
 import { OPEN_SECURITY } from "../../../kernel/boundary/security-mode.ts";
 import { VERSIONS_ROOT } from "../../world/network/addresses.ts";
+import { LARGE_BLOCK_BYTES } from "../../../kernel/core/index/packed.ts";
 
 /** The kernel with its default limits, as the protocol under test (the "cast"). */
 export const kernelCast: ProtocolUnderTest = kernelProtocolWith({});
@@ -209,6 +210,7 @@ function clientProcess(spec: ClientSpec, { seed, now, crypto }: Start): Process 
           ? {}
           : { role: "cancel" as const, signedAt: rollbackTimestampOf({ timestamp: spec.takesBack }) }),
         record: annotationsOf({ environment: spec.upload.environment }),
+        ...(spec.upload.hasLargeBlocks && { blockBytes: LARGE_BLOCK_BYTES }),
         ...spec.job,
         ...(spec.part === null ? {} : { prepared: preparedTreeOf(spec.part, crypto) }),
       },

@@ -27,6 +27,7 @@ import {
 import { createSteps, pathInSite, type StepTarget } from "./steps.ts";
 import { WATCHER_INCIDENTS } from "./watcher-incidents.ts";
 import { planMeasurement, planWorld, type WorldPlan } from "./world-plan.ts";
+import { BLOCK_BYTES } from "../../../kernel/core/index/packed.ts";
 
 /**
  * Returns the script for a seed. With `nodeCount`, the script is for measurements: it has that many servers, and the
@@ -153,6 +154,7 @@ function writeScript(seed: number, plan: WorldPlan): Script {
     }
   }
   if (plan.isSetUp === true) lines.push(...linesOf(FIRST_UPLOAD_MS, setupRuns(servers, randomFor("setup"))));
+  const sized = withLargeBlocks(lines, plan.largeBlockShare ?? 0, randomFor("block-size"));
   return {
     seed,
     cluster: {
@@ -161,10 +163,19 @@ function writeScript(seed: number, plan: WorldPlan): Script {
       ...hooksOf(cluster, history, randomFor("hooks")),
     },
     // The sort is stable, so lines with equal times keep their order. `run` has an effect only as the last line.
-    lines: (plan.hasClientSides === true ? withClientSides(lines, randomFor("sides")) : lines)
+    lines: (plan.hasClientSides === true ? withClientSides(sized, randomFor("sides")) : sized)
       .toSorted((a, b) => a.at - b.at)
       .filter(({ verb }, at, all) => verb.kind !== "run" || at === all.length - 1),
   };
+}
+
+/** Gives large blocks to about `percent` of the uploads, so that the size also changes between versions. */
+function withLargeBlocks(lines: readonly Line[], percent: number, { below }: Random): readonly Line[] {
+  return lines.map((line) =>
+    line.verb.kind === "upload" && line.verb.bytes > BLOCK_BYTES && below(100) < percent
+      ? { ...line, verb: { ...line.verb, hasLargeBlocks: true } }
+      : line,
+  );
 }
 
 /** Runs `ciruela setup` once or twice. A run may miss servers, or write something else to them. */

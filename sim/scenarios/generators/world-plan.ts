@@ -42,6 +42,8 @@ export type WorldPlan = {
   readonly isSetUp?: boolean;
   /** True if every client is on one side of a `split`. */
   readonly hasClientSides?: boolean;
+  /** The percentage of the uploads with large files that have large blocks. */
+  readonly largeBlockShare?: number;
   readonly isWatched?: boolean;
   /** True if the watcher must outlive one of the `WATCHER_INCIDENTS`. */
   readonly hasWatcherIncident?: boolean;
@@ -89,6 +91,7 @@ const PERIODIC_FEATURES = [
   { name: "services", interval: 37, from: 95_000_000, count: 100_000 },
   { name: "commands", interval: 11, from: 96_000_000, count: 100_000 },
   { name: "recovery", interval: 13, from: 97_000_000, count: 100_000 },
+  { name: "largeBlocks", interval: 53, from: 98_000_000, count: 100_000 },
 ];
 const LARGE_WORLD_MIN = { nodes: 5, lines: 30 };
 /** More servers than one server tracks or considers as block sources. */
@@ -158,6 +161,9 @@ export function planWorld(seed: number): WorldPlan {
     features,
     faults,
     hasClientSides: !randomOf(keyedPrng(seed, "sides")).oneIn(3),
+    largeBlockShare: features.has("largeBlocks")
+      ? 70
+      : randomOf(keyedPrng(seed, "block-size")).pick(0, 0, 0, 50),
     hasWatcherIncident: isWatcherSeed || seed % 2 === 0,
     isWatched: isWatcherSeed || seed % WATCHED_WORLD_INTERVAL === WATCHED_WORLD_INTERVAL - 1,
     isStarved: seed % STARVED_WORLD_INTERVAL === STARVED_WORLD_INTERVAL - 1,

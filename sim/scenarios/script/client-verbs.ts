@@ -192,6 +192,7 @@ export const CLIENT_VERBS = {
       "with `back`: cancel this client's upload by signing just after its timestamp",
     ),
     flagOption("part as isPart", "the client has only the blocks that are missing from the image of `old`"),
+    flagOption("large as hasLargeBlocks", "like `--block-size 1MiB`; with `part`, the size of `old` applies"),
     optionalOption("expires", TIME, "like `--expires`, with `--allow-older-servers`"),
     environment,
     serversAfter("to", "upload"),

@@ -97,6 +97,10 @@ export const CLUSTER_GRAMMAR = defineGrammar(
     "each peer file is one DNS name; `peers`, `join` and `leave` change its addresses",
   ),
   flagOption("clones as hasClones", "the servers' files can share extents, as on XFS and Btrfs"),
+  flagOption(
+    "wide-clones as hasWideClones",
+    "with `clones`: the file system has blocks of 128 KiB, as on ZFS",
+  ),
   ...POLICY_OPTIONS,
   HOOK_OPTIONS,
   limits,

@@ -64,7 +64,8 @@ function multiplexServer(process: Process, { links, feed, servePage }: Multiplex
     submit: (all) => all,
     receive(event) {
       const { kind } = event;
-      if (kind === "conn_open" || kind === "frame" || kind === "conn_closed") return server.receive(event);
+      if (kind === "conn_open" || kind === "frame" || kind === "conn_closed" || kind === "arriving")
+        return server.receive(event);
       if (kind === "security_changed") server.announceKeys(event.security.keys);
       feed(event);
     },

@@ -5,7 +5,6 @@
 import { join } from "node:path";
 import { blocksOf } from "../../../../kernel/core/index/builder.ts";
 import { BLOCKS_MAX, ENTRIES_MAX } from "../../../../kernel/core/index/limits.ts";
-import { BLOCK_BYTES } from "../../../../kernel/core/index/packed.ts";
 import { isSameTree } from "../../../../kernel/core/index/trees/same-tree.ts";
 import type { UploaderReport } from "../../../../kernel/boundary/upload-events.ts";
 import { serialiseTree } from "../../../client/local/local-index.ts";
@@ -59,8 +58,7 @@ export async function commitChanges(
   // reverted its changes locally.
   const wasSent = mounted.uploadLog.hasAttempts(index.image);
   if (!draft.isChanged && !wasSent) return reportUnchanged(reporter, directory);
-  if (index.hashName !== "blake2b/256" || index.blockBytes !== BLOCK_BYTES)
-    return failUnsupported(reporter, options.path);
+  if (index.hashName !== "blake2b/256") return failUnsupported(reporter, options.path);
   const fail = ({ code, message, status }: CommitError): CommitOutcome =>
     failCommit(reporter, code, `${message}; ${mounted.keptMessage}`, status);
   if (!fitsInIndex(draft, index.blockBytes)) {

@@ -65,8 +65,13 @@ export function formatScanResult(report: ReportOf<"scanned">, elapsedMs: number)
   return `Done ${image.slice(0, 8)}. Indexed ${counts} (${formatBytes(bytes)}) in ${formatElapsed(elapsedMs)}.`;
 }
 
-export function formatScanProgress({ source, bytes, bytesTotal }: ReportOf<"scan">): string {
-  return `Indexing ${quoted(source)}: ${formatByteProgress(bytes, bytesTotal)}`;
+export function formatScanProgress(scan: ReportOf<"scan">): string {
+  const { source, bytes, bytesTotal, bytesPerSecond, remainingMs = 0 } = scan;
+  const speed =
+    bytesPerSecond === undefined
+      ? ""
+      : `, ${formatBytes(bytesPerSecond)}/s, ${formatClock(remainingMs)} left`;
+  return `Indexing ${quoted(source)}: ${formatByteProgress(bytes, bytesTotal)}${speed}`;
 }
 
 /** Formats one line that explains why a server rejected or aborted an upload, and what to do about it. */

@@ -51,7 +51,10 @@ export function drawUploads(
 }
 
 export function drawScan(scan: ReportOf<"scan">, screen: Screen): string {
-  return drawBytes(`Indexing ${printable(scan.source)}`, scan, screen);
+  const { source, bytesPerSecond, remainingMs = 0 } = scan;
+  const speed =
+    bytesPerSecond === undefined ? "" : ` ${formatBytes(bytesPerSecond)}/s ${formatClock(remainingMs)}`;
+  return drawBytes(`Indexing ${printable(source)}`, scan, screen, speed);
 }
 
 export function drawDownload(download: ReportOf<"fetching">, screen: Screen): string {

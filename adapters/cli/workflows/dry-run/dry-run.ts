@@ -37,6 +37,8 @@ import { describeDenial } from "../../../client/connection/diagnostics.ts";
 import type { ClusterOptions } from "../../args/options.ts";
 import { previewDeployment } from "../../../client/deployment/preview.ts";
 import { describePredictedEmptying } from "../../../client/deployment/empty-messages.ts";
+import { commonBlockBytes } from "../../../../kernel/core/index/block-size.ts";
+import { describeBlockSizeChange } from "../../../client/report/notices/upload-warnings.ts";
 
 type PreviewSettings = ClusterOptions & DeploymentOptions;
 type SyncCommand = PreviewSettings &
@@ -63,6 +65,7 @@ export async function previewSync(command: SyncCommand, reporter: Reporter): Pro
     if (sourceIndex === undefined) {
       const scanned = await scanDirectoryIndex(job.source, reporter, session.storage, {
         copyOutsideLinks: command.copyOutsideLinks,
+        blockSize: command.blockSize,
       });
       if (!scanned.ok) return reporter.fail("source", scanned.detail, EXIT.destination);
       sourceIndex = await markIndex(marker.value, job.source, scanned.value);
@@ -141,6 +144,10 @@ async function previewUpload(
   if (failure !== null) {
     const message = `the upload would fail: ${failure.detail}`;
     printWarning(reporter, { reason: "would_fail", cause: failure.code, message, cluster: name, path });
+  }
+  if (old !== null && commonBlockBytes(old, index) === null) {
+    const message = describeBlockSizeChange(path, index.blockBytes);
+    printWarning(reporter, { reason: "block_size_changed", message, cluster: name, path });
   }
   const { expiresMs = null } = command;
   if (expiresMs !== null && failure === null && obstacle === null)

@@ -22,6 +22,7 @@ import { join } from "node:path";
 import { equalBytes } from "../../../../kernel/core/base/text.ts";
 import type { Blake2b } from "../../../crypto/primitives/blake2b.ts";
 import { type CacheLocation, createCacheTable, HASH_BYTES } from "./block-location-table.ts";
+import { LARGE_BLOCK_BYTES } from "../../../../kernel/core/index/packed.ts";
 
 /** Receives a cached block, or null if the block is missing or corrupted on disk. */
 export type CachedBlockCallback = (bytes: Uint8Array | null) => void;
@@ -46,7 +47,6 @@ type PendingRead = {
 };
 
 export const SEGMENT_RECORD_BYTES = HASH_BYTES + 8;
-const BLOCK_BYTES_MAX = 65_536;
 const SEGMENTS_MAX = 256; // The count needs its own limit, because even a short-lived mount starts a segment.
 const READ_BYTES_MAX = 1024 * 1024;
 const TOUCH_INTERVAL_MS = 60_000; // Minimum interval between updates of a segment's last-used time.
@@ -78,7 +78,7 @@ export function createCacheSegments(directory: string, blake2b: Blake2b): CacheS
           offset: view.getUint32(at + HASH_BYTES, true),
           length: view.getUint32(at + HASH_BYTES + 4, true),
         };
-        const isValidBlock = location.length > 0 && location.length <= BLOCK_BYTES_MAX;
+        const isValidBlock = location.length > 0 && location.length <= LARGE_BLOCK_BYTES;
         if (isValidBlock && table.find(records, at) === null) table.add(records, at, location);
       }
     } finally {

@@ -13,6 +13,7 @@ import { printWarning, type Reporter, displayId } from "../reporter.ts";
 import { formatBytes, printable, quoted, textOfPath, shortId } from "../text-formatting.ts";
 import { formatServerNames } from "./server-descriptions.ts";
 import { createServerNames } from "../server-names.ts";
+import { formatBlockSize } from "../../input/block-size.ts";
 
 const NAMES_MAX = 3;
 const SINGLE_STEP_REMEDY = "to deploy in one step and retain nothing, add --drop-retained";
@@ -21,7 +22,8 @@ const UNUSABLE_CAUSES: Readonly<Record<UnusableCause, string>> = {
   unverified: "it has not passed its canary rollout",
   rejected: "the `check` hook of most servers has rejected it",
   deleted: "some or all of its files are missing from every reachable server",
-  format: "it uses another hash algorithm or block size",
+  format: "it uses another hash algorithm",
+  block_size: "it has another block size",
 };
 
 export function formatFileSample(paths: readonly ByteString[]): string {
@@ -143,6 +145,8 @@ export function describeUndeployedBuild(
         code,
         `${headline}: the live image is ${result.current ?? "missing"}, and not the expected one.`,
       ];
+    case "block_size":
+      return [code, message];
     case "unreadable":
       // A key that may deploy may also read, so a deployment in one step would be refused too.
       return [code, code === "may_not_read" ? formatReadError(headline, result.error, diagnostics) : message];
@@ -179,6 +183,13 @@ export function describeRetainFailure(
         "superseded",
         `${name}: nothing was deployed, because the current version is ${result.current ?? "missing"}, and not the expected one`,
       ];
+    case "block_size": {
+      const size = formatBlockSize(result.blockBytes);
+      return [
+        "block_size_differs",
+        `${name}: nothing was uploaded, because --retain cannot combine this build with the current version, whose block size is ${size}: deploy the build with --block-size ${size}, or change the size with --drop-retained`,
+      ];
+    }
     case "unreadable": {
       const { code } = result.error;
       const advice =

@@ -9,8 +9,10 @@ import { formatClockSkewWarning, formatSlowClockWarning } from "./upload-message
 import { formatVoterWarning } from "./voter-messages.ts";
 import { type OutputState, shouldPrintOnce } from "../upload-state.ts";
 import type { Warning } from "../reporter.ts";
-import { printable, quoted } from "../text-formatting.ts";
+import { printable, quoted, formatBytes, formatClock } from "../text-formatting.ts";
 import type { ReportOf } from "../report-types.ts";
+import { formatBlockSize } from "../../input/block-size.ts";
+import { BLOCK_BYTES, LARGE_BLOCK_BYTES } from "../../../../kernel/core/index/packed.ts";
 
 const WARNING_TYPES = [
   "rescan",
@@ -19,6 +21,9 @@ const WARNING_TYPES = [
   "delayed",
   "added_files",
   "code_in_place",
+  "block_size_changed",
+  "low_space",
+  "deadline_at_risk",
   "minority",
   "unguarded",
   "voters",
@@ -33,7 +38,10 @@ export function isWarningReport(report: UploaderReport): report is WarningReport
 /** Returns false for a warning that has already been printed. Each rescan, skewed clock and append is a new warning. */
 export function isNewWarning(state: OutputState, report: WarningReport): boolean {
   if (report.type === "rescan" || report.type === "clocks" || report.type === "minority") return true;
-  if (report.type === "delayed") return shouldPrintOnce(state, `${report.type} ${report.path}`);
+  if (report.type === "delayed" || report.type === "block_size_changed")
+    return shouldPrintOnce(state, `${report.type} ${report.path}`);
+  if (report.type === "low_space" || report.type === "deadline_at_risk")
+    return shouldPrintOnce(state, `${report.type} ${report.cluster} ${report.path}`);
   // The remedy is the same for every server and path of a base directory.
   if (report.type === "code_in_place")
     return shouldPrintOnce(state, `${report.type} ${report.cluster} ${keyOf(report.path)}`);
@@ -83,6 +91,21 @@ export function warningOf(report: WarningReport): Warning {
       const message = describeMixedVersions(path, report, `${printable(host)} has`);
       return { reason: "no_versions_directory", message, cluster, path, image, host };
     }
+    case "block_size_changed": {
+      const { type: reason, cluster, path, image, blockBytes } = report;
+      return { reason, message: describeBlockSizeChange(path, blockBytes), cluster, path, image };
+    }
+    case "low_space": {
+      const { type: reason, cluster, path, host, freeBytes, servers, bytes } = report;
+      const others = servers > 1 ? `, and ${servers} servers in all have too little` : "";
+      const message = `the source of ${printable(path)} has ${formatBytes(bytes)}, but ${host} has only ${formatBytes(freeBytes)} free${others}: a server rejects the version unless it already has enough of its files`;
+      return { reason, message, cluster, path, host };
+    }
+    case "deadline_at_risk": {
+      const { type: reason, cluster, path, image, remainingMs, leftMs } = report;
+      const message = `at the current rate, ${printable(path)} needs another ${formatClock(remainingMs)}, but the deadline is in ${formatClock(leftMs)}: run the command again with a longer --deadline; the servers resume the upload if you do so within two minutes`;
+      return { reason, message, cluster, path, image };
+    }
     case "minority": {
       const { cluster, path, image, confirmed, total } = report;
       const message = `only ${confirmed} of ${total} servers confirmed the append to ${printable(path)}, so the others may already have a different version there; check with \`ciruela doctor\` when all are reachable, and use \`--confirm majority\` for appends`;
@@ -103,6 +126,11 @@ export function warningOf(report: WarningReport): Warning {
     default:
       return unreachable(report);
   }
+}
+
+export function describeBlockSizeChange(path: string, blockBytes: number): string {
+  const other = formatBlockSize(blockBytes === BLOCK_BYTES ? LARGE_BLOCK_BYTES : BLOCK_BYTES);
+  return `the block size of ${printable(path)} changes from ${other} to ${formatBlockSize(blockBytes)}, so every file above 32 KiB is transferred and stored again; to keep one size, set block-size in the target or use --block-size`;
 }
 
 function formatIsoTime(ms: number): string {

@@ -13,11 +13,7 @@ export function isSameLeaf(a: MountedVersion, entry: number, b: MountedVersion, 
     : hasSameBytes(a.index, entry, b.index, other);
 }
 
-/**
- * Returns true if two files have the same block hashes. Indexes with different hash functions or block sizes never
- * match.
- */
+/** Returns true if two files have the same block hashes. Indexes with different hash functions never match. */
 export function hasSameBytes(a: IndexBody, entry: number, b: IndexBody, other: number): boolean {
-  const isComparable = a.hashName === b.hashName && a.blockBytes === b.blockBytes;
-  return isComparable && sameContent(a, entry, b, other);
+  return a.hashName === b.hashName && sameContent(a, entry, b, other);
 }

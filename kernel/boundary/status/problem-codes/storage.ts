@@ -210,6 +210,15 @@ export const STORAGE_CODES = {
       "start that server and check its problems, run `ciruela release stop`, or deploy again",
     ),
   ),
+  large_blocks_unsupported: define(
+    { "versions of PATH": ["difference", "failure"] },
+    ["servers", "count", "image"],
+    ({ servers, count, image }) =>
+      withRemedy(
+        `version ${image.slice(0, 8)} has blocks of 1 MiB, which the release on ${listWithRest(servers, count)} cannot store`,
+        "upgrade every server, or deploy the path with --block-size 32KiB",
+      ),
+  ),
   peer_version_halted: define(
     { "versions of PATH": ["difference"] },
     ["server", "image"],

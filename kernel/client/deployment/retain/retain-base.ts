@@ -19,8 +19,9 @@ import type { IndexProvenance } from "../../read/reader.ts";
 import type { UploadJob } from "../../upload/uploader.ts";
 import { isInRollout } from "../../survey/release-plan.ts";
 import { canStandIn, planRetention, type RetainInput, type RetainPlan, filesOf } from "./retain-plan.ts";
+import { commonBlockBytes } from "../../../core/index/block-size.ts";
 
-export type UnusableCause = "revoked" | "unverified" | "format" | "rejected" | "deleted";
+export type UnusableCause = "revoked" | "unverified" | "format" | "block_size" | "rejected" | "deleted";
 
 export type ImageSettings = Pick<RetainInput, "policy" | "isDerived" | "isExcluded">;
 
@@ -109,7 +110,8 @@ function findUnusableCause(
   const listed = mergeReleaseHistories(servers).versions.find(({ image }) => image === base.image);
   if (listed?.isRevoked === true) return "revoked";
   if (listed?.isUnverified === true) return "unverified";
-  return base.hashName === build.hashName && base.blockBytes === build.blockBytes ? null : "format";
+  if (base.hashName !== build.hashName) return "format";
+  return commonBlockBytes(base, build) === null ? "block_size" : null;
 }
 
 /**

@@ -185,6 +185,8 @@ function* advance(run: Deployment): UpdateRoutine<Progress> {
     const version = { ...(yield* run.command.host.identifyBase(settings.place, base)), image };
     if (checkSigner(run.command, settings.place, version) !== null) return { kind: "untrusted", version };
   }
+  // A rollback must not fail for this. It signs its target again instead.
+  if (cause === "block_size") return { kind: "block_size", blockBytes: base.index.blockBytes };
   run.original ??= base.index;
   approved.add(image);
   for (const notice of notices) notifyOnce(run, notice);

@@ -66,6 +66,9 @@ import {
 } from "../effects.ts";
 import { ensureServer, isRejectedAt, recordResponse, rejectionsOf, serverAt } from "../server-records.ts";
 import { REMOVAL_REASONS } from "../../../core/model/record-reasons.ts";
+import { LARGE_BLOCK_BYTES } from "../../../core/index/packed.ts";
+import { LARGE_BLOCKS_UNSUPPORTED } from "../source/preflight.ts";
+import { dependsOnBlockSize } from "../../../core/index/block-size.ts";
 
 /** Rejection reasons that apply to one server only, so that another server may still accept the upload. */
 const TRY_ELSEWHERE_REASONS = ["no_config"];
@@ -186,10 +189,12 @@ function sendOffer(
   if (transfer.supersededAt !== null && busyUntil !== null) return;
   if (condition?.unguarded === null && condition.isReserved && condition.overtaken.has(address)) return;
   const { record, ...version } = signed;
+  const isLarge = source.index?.blockBytes === LARGE_BLOCK_BYTES;
   const upload = {
     path: job.path,
     image,
     ...version,
+    ...(isLarge && ({ hasLargeBlocks: true } as const)),
     ...(record && connSupports(state.links, conn, "records") && { record }),
   };
   const change =
@@ -206,6 +211,8 @@ function sendOffer(
   // A server without canary support would commit and spread the version at once.
   if (signed.canary !== undefined && !connSupports(state.links, conn, "canary"))
     return rejectAt(state, transfer, address, CANARY_UNSUPPORTED);
+  if (isLarge && !connSupports(state.links, conn, "large-blocks"))
+    return rejectAt(state, transfer, address, LARGE_BLOCKS_UNSUPPORTED);
   // A job that has not observed the path does not know its cancellations, so a slow clock could make it look older.
   const isDated =
     job.startedAt !== undefined &&
@@ -288,6 +295,9 @@ export function handleUploadResponse(
     transfer.foundExistingImage ||= hasImage;
     const code = message.isFirstInPlace === true ? serverCodeOf(transfer.source.index) : null;
     if (code !== null) emitTransferReport(state, transfer, { type: "code_in_place", host: address, ...code });
+    const { index } = transfer.source;
+    if (message.changesBlockSize && index !== null && dependsOnBlockSize(index))
+      emitTransferReport(state, transfer, { type: "block_size_changed", blockBytes: index.blockBytes });
     return emitTransferReport(state, transfer, { type: "accepted", host: address });
   }
   const isBehind = isLaggingRejection(transfer, reason);

@@ -11,6 +11,7 @@ import { connSupports } from "../../../rpc/connections.ts";
 import type { UploadTransfer, UploaderState } from "../state.ts";
 import { sendNotification } from "../effects.ts";
 import { isRejectedAt } from "../server-records.ts";
+import { inSmallBlocks } from "../../../core/index/block-size.ts";
 
 /** Factor by which the number of connections is increased for a large image. */
 const LARGE_IMAGE_FACTOR = 4;
@@ -22,7 +23,8 @@ export function connectionLimitFor(state: UploaderState, transfer: UploadTransfe
   const { cluster, source } = transfer;
   const limit = Math.min(connections * LARGE_IMAGE_FACTOR, cluster.initial.size);
   if (connections === 1 || limit <= connections) return connections;
-  if ((source.index?.blockCount ?? 0) <= limits.followBlocksMin) return connections;
+  const { index } = source;
+  if (index === null || inSmallBlocks(index, index.blockCount) <= limits.followBlocksMin) return connections;
   return usableConnections(state, transfer).some((conn) => connSupports(state.links, conn, "follow"))
     ? limit
     : connections;

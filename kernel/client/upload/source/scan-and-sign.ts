@@ -27,6 +27,8 @@ import { emitReport, startDiskRequest } from "../effects.ts";
 import { INDEX_FRAME_BYTES_MAX } from "../../../core/wire/limits.ts";
 import type { DiskResult } from "../../../storage/disk-results.ts";
 import { signTransfers } from "./sign-transfers.ts";
+import { passesPreflight } from "./preflight.ts";
+import { bytesPerSecond, recordThroughputSample } from "../progress/throughput.ts";
 
 const NAMES_MAX = 100;
 /** Error code for a source that contains no file or symlink, if the upload requires at least one. */
@@ -38,6 +40,7 @@ type SourceFailure = { readonly code: string; readonly detail: string };
 /** Starts the disk requests that the scan of a source needs next. */
 export function advanceScan(state: UploaderState, source: UploadSource): void {
   if (source.phase !== "walking" && source.phase !== "digesting") return;
+  if (state.failed || !passesPreflight(state, source)) return;
   if (source.prepared !== null) return beginSeal(state, source, null, source.prepared.tree);
   const { content } = source;
   if (content !== null) {
@@ -102,12 +105,19 @@ export function reportScan(state: UploaderState, source: UploadSource): void {
   const progress = scanProgress(source.scan);
   if (progress === null) return;
   const { tree, bytes } = progress;
+  recordThroughputSample(source.scanMeter, bytes, state.now.mono);
+  const rate = bytesPerSecond(source.scanMeter);
   emitReport(state, {
     type: "scan",
     source: source.root,
     bytes,
     bytesTotal: tree.totalBytes,
     files: tree.entryCount,
+    // A rescan starts again with fewer bytes.
+    ...(rate > 0 && {
+      bytesPerSecond: rate,
+      remainingMs: Math.ceil(((tree.totalBytes - bytes) * 1_000) / rate),
+    }),
   });
 }
 

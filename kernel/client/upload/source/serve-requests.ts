@@ -30,6 +30,7 @@ import { sendUploaderResponse, CANT_READ_BLOCK, refuseRequest } from "./send-res
 import { type ByteString, textOfByteString } from "../../../core/base/text.ts";
 import { emitReport, startDiskRequest } from "../effects.ts";
 import type { DiskResult } from "../../../storage/disk-results.ts";
+import { LONG_RESPONSE_BYTES_MAX } from "../../../core/wire/limits.ts";
 
 export function serveUploaderRequest(state: UploaderState, requester: Requester, message: Request): void {
   if (message.type === "GetIndex") return serveIndex(state, requester, message);
@@ -77,14 +78,16 @@ export function handleIndexDelta(
 function serveBlocks(
   state: UploaderState,
   requester: Requester,
-  { image, blocks }: Extract<Request, { type: "GetBlocks" }>,
+  { image, blocks: requested }: Extract<Request, { type: "GetBlocks" }>,
 ): void {
   const source = [...state.sources.values()].find(
     ({ index, base }) => index?.image === image && base === null,
   );
   const index = source?.index ?? null;
-  if (source === undefined || index === null || blocks.some((block) => block >= index.blockCount))
+  if (source === undefined || index === null || requested.some((block) => block >= index.blockCount))
     return refuseRequest(state, requester, CANT_READ_BLOCK);
+  const lengths = requested.map((block) => locateBlock(index, block).length);
+  const blocks = requested.slice(0, countWholeBlocks(lengths, LONG_RESPONSE_BYTES_MAX));
   const locations = locateBlocks(source, index, blocks);
   if (locations === null) return refuseRequest(state, requester, CANT_READ_BLOCK);
   countChangedBlocks(state, source, requester.conn, blocks);

@@ -24,6 +24,7 @@ import {
 } from "./parse.ts";
 import { compareEntries, type CommonRange } from "../trees/common-ranges.ts";
 import { directoryPathOf, findDirectory, findLeaf, pathOf } from "../accessors.ts";
+import { statedBlockBytes } from "../block-size.ts";
 
 /** A previously parsed index, together with the exact text that it was parsed from. */
 export type ParsedIndexText = { readonly text: Uint8Array; readonly index: IndexBody };
@@ -60,6 +61,7 @@ export function parseIndexIncrementally(
   const parsed = parseLines(body, builder, before);
   if (parsed === null || builder.entryCount > ENTRIES_MAX || builder.totalBytes > FILE_BYTES_MAX) return null;
   const index = { ...build(builder), image, textBytes: text.length };
+  if (statedBlockBytes(index) !== index.blockBytes) return null;
   return parsed.added.some((entry) => isInConflict(index, entry)) ? null : { index, runs: parsed.runs };
 }
 

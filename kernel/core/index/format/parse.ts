@@ -34,6 +34,7 @@ import {
 } from "../limits.ts";
 import { BLOCK_BYTES, type HashName, type PackedIndex } from "../packed.ts";
 import { compareBaseNames, findName } from "../accessors.ts";
+import { BLOCK_SIZES, statedBlockBytes } from "../block-size.ts";
 
 export type IndexParseError =
   | "index_truncated"
@@ -97,7 +98,11 @@ export function parseIndex(
   if (!opened.ok) return opened;
   const { body, builder, image } = opened.value;
   const entries = parseBody(body, builder);
-  return entries.ok ? okResult({ ...build(builder), image, textBytes: text.length }) : entries;
+  if (!entries.ok) return entries;
+  const index = { ...build(builder), image, textBytes: text.length };
+  return statedBlockBytes(index) === index.blockBytes
+    ? okResult(index)
+    : errorResult("index_bad_block_size", `${index.blockBytes} without a file above ${BLOCK_BYTES} bytes`);
 }
 
 /** An index body whose hash has been verified, and an empty builder that is preallocated for it. */
@@ -144,7 +149,7 @@ function parseHeader(text: Uint8Array, anyBlockBytes: boolean): ParseResult<Head
   }
   const digits = match[2] ?? "";
   const blockBytes = BLOCK_SIZE.test(digits) ? Number(digits) : 0;
-  if (blockBytes < 1 || (blockBytes !== BLOCK_BYTES && !anyBlockBytes)) {
+  if (blockBytes < 1 || (!BLOCK_SIZES.some((each) => each === blockBytes) && !anyBlockBytes)) {
     return errorResult("index_bad_block_size", digits.slice(0, 64));
   }
   return okResult({ start: end + 1, hashName, blockBytes });

@@ -7,6 +7,7 @@ import { hexDigitOf, escapedLength, writeEscaped } from "./escape.ts";
 import { type HashName, KIND_DIRECTORY, KIND_EXECUTABLE, KIND_LINK } from "../packed.ts";
 import type { IndexRange, CommonRange } from "../trees/common-ranges.ts";
 import { firstBlockOf, kindOf, sizeOf } from "../accessors.ts";
+import { statedBlockBytes } from "../block-size.ts";
 
 const HASH_BYTES = 32;
 const HASH_DIGITS = 2 * HASH_BYTES;
@@ -39,7 +40,7 @@ export function printIndexWithoutFooter(
   readonly text: Uint8Array<ArrayBuffer>;
   readonly body: Uint8Array<ArrayBuffer>;
 } {
-  const header = utf8Encode(printHeader(index.hashName, index.blockBytes));
+  const header = utf8Encode(printHeader(index.hashName, statedBlockBytes(index)));
   const parts = partsOf(index, older);
   const end = parts.reduce(
     (sum, part) => sum + ("first" in part ? lengthOfLines(index, part) : part.length),
@@ -54,6 +55,12 @@ export function printIndexWithoutFooter(
   }
   assert(at === end, "the serialised index has the precomputed length");
   return { text, body: text.subarray(header.length, end) };
+}
+
+/** Returns the size of the serialised index. It needs no hashes. */
+export function textBytesOf(index: IndexBody): number {
+  const lines = lengthOfLines(index, { first: 0, end: index.entryCount });
+  return printHeader(index.hashName, index.blockBytes).length + lines + HASH_DIGITS + 1;
 }
 
 /** Writes the image ID into the footer of a serialised index. */

@@ -2,7 +2,7 @@
 import type { ByteString } from "../../base/text.ts";
 import type { IndexBody } from "../builder.ts";
 import { KIND_DIRECTORY, KIND_LINK } from "../packed.ts";
-import { entryOf, kindOf, pathOf, sameContent } from "../accessors.ts";
+import { entryOf, kindOf, pathOf, sameContent, areComparable } from "../accessors.ts";
 
 export type TreeDifference = {
   readonly kind:
@@ -11,6 +11,7 @@ export type TreeDifference = {
     | "type" // the entry has a different type (file, directory or link)
     | "mode" // the file's executable bit differs
     | "content"
+    | "not_compared" // the files are equally long, but were hashed with different block sizes
     | "target"; // the link's target differs
   readonly path: ByteString;
 };
@@ -50,6 +51,8 @@ function compareEntryPair(
   }
   return [
     ...(kindA === kindB ? [] : (["mode"] as const)),
-    ...(sameContent(a, at, b, other) ? [] : (["content"] as const)),
+    ...(sameContent(a, at, b, other)
+      ? []
+      : ([areComparable(a, at, b, other) ? "content" : "not_compared"] as const)),
   ];
 }

@@ -9,6 +9,7 @@ import { KIND_DIRECTORY, KIND_LINK } from "../packed.ts";
 import { compareEntries, type DerivedTree, type CommonRange } from "./common-ranges.ts";
 import { findDirectory, findLeaf, kindOf, pathOf } from "../accessors.ts";
 import { partitionPoint } from "../../base/binary-search.ts";
+import { commonBlockBytes } from "../block-size.ts";
 
 /**
  * Returns the union of two trees. A file or link in `upper` replaces the entry at the same path in `lower`. A path must
@@ -20,11 +21,8 @@ export function overlay(lower: IndexBody, upper: IndexBody): IndexBody {
 
 /** Like `overlay`, but also returns the ranges of entries that were copied from the lower tree. */
 export function overlayWithRanges(lower: IndexBody, upper: IndexBody): DerivedTree {
-  const { hashName, blockBytes } = lower;
-  assert(
-    upper.hashName === hashName && upper.blockBytes === blockBytes,
-    "both trees have the same hash algorithm and block size",
-  );
+  const [{ hashName }, blockBytes] = [lower, commonBlockBytes(lower, upper)];
+  assert(upper.hashName === hashName && blockBytes !== null, "the hashes of both trees can be combined");
   const builder = createBuilder(hashName, blockBytes, false, {
     entries: lower.entryCount + upper.entryCount,
     directories: lower.directoryStarts.length + upper.directoryStarts.length,

@@ -25,6 +25,8 @@ import {
   sameContent,
   sizeOf,
 } from "../accessors.ts";
+import { commonBlockBytes } from "../block-size.ts";
+import { assert } from "../../base/assert.ts";
 
 export type MergeResult =
   | { readonly ok: true; readonly tree: IndexBody }
@@ -64,7 +66,7 @@ type TreeCursor = {
 
 /**
  * Merges `own` and `theirs` against `base`. The merge is symmetric unless `sent` is given. All trees must have the same
- * hash algorithm and block size.
+ * hash algorithm, and the two sides a common block size.
  *
  * @param sent  the trees that our side has uploaded since `base`, newest first
  */
@@ -74,7 +76,9 @@ export function mergeTrees(
   theirs: IndexBody,
   sent: readonly SentTree[] = [],
 ): MergeResult {
-  const builder = createBuilder(base.hashName, base.blockBytes);
+  const blockBytes = commonBlockBytes(theirs, own);
+  assert(blockBytes !== null, "the hashes of both sides can be combined");
+  const builder = createBuilder(base.hashName, blockBytes);
   const cursors = [base, own, theirs, ...sent.map(({ tree }) => tree)].map(createCursor);
   const choose = (contents: readonly PathContent[]): MergeDecision => {
     const [, one = null, other = null] = contents;

@@ -38,7 +38,7 @@ import {
   unsigned,
 } from "../cbor/value-codecs.ts";
 import { BUILD_REF } from "../record-codec.ts";
-import { type Listing, SIGNED_STATE, type SignedState } from "../signed-state.ts";
+import { type Listing, SIGNED_STATE, type SignedState, provenanceOf } from "../signed-state.ts";
 
 /** The extra fields of an upload record: the tag of its staging directory, and the upload mode. */
 const uploadRecord = struct({ stage: text, mode: orElse(text, "") });
@@ -78,12 +78,13 @@ const FILE = struct({
   first: signing,
   author: signing,
   release: advisory(struct({ id: image, isDerived: keyed("derived", flag) })),
+  hasLargeBlocks: keyed("large_blocks", marker),
   path: absentOr(path),
   check: absentOr(checksum),
 });
 
 /**
- * Encodes a state file. `path`, `check`, `first`, `author`, `release` and the fields of an upload record are our additions, and are never
+ * Encodes a state file. `path`, `check`, `first`, `author`, `release`, `large_blocks` and the fields of an upload record are our additions, and are never
  * part of a listing. Ciruela 0.6.12 ignores them, and drops them when it rewrites the file.
  */
 export function encodeState(
@@ -110,24 +111,11 @@ export function decodeStateFile(bytes: Uint8Array): Result<StateFile, "state_inv
     const hasState = !(SIGNED_STATE.decode(decoded.value) instanceof Malformed);
     return errorResult("state_invalid", hasState ? "damaged" : "not an image with signatures");
   }
-  const {
-    state,
-    pending,
-    canary,
-    isRejected,
-    passed,
-    root,
-    first,
-    author,
-    release,
-    path = null,
-    check,
-  } = file;
+  const { state, pending, canary, isRejected, passed, root, path = null, check } = file;
   if (check !== undefined && !equalBytes(check, checksumOfCbor(CHECKED.encode(file))))
     return errorResult("state_invalid", "damaged");
-  const provenance = { ...(first && { first }), ...(author && { author }), ...(release && { release }) };
   return okResult({
-    state: { ...state, ...provenance },
+    state: { ...state, ...provenanceOf(file) },
     pending,
     path,
     canary,

@@ -65,6 +65,7 @@ import {
   SIGNATURES_MAX,
   PUSHED_BLOCK_BYTES_MAX,
   RECIPIENTS_MAX,
+  LISTING_ENTRIES_MAX,
 } from "../limits.ts";
 import { ATTACHED_RECORD, RECORD_DIGEST, SIGNED_PAYLOADS } from "../record-codec.ts";
 import { LISTING } from "../signed-state.ts";
@@ -120,6 +121,8 @@ const AUTHORISATION = {
   signatures: listOf(signature, SIGNATURES_MAX, new Malformed("too_many_signatures")),
   /** The plan of a canary release. Only sent to servers that support the `canary` feature. */
   canary: optional(CANARY_PLAN),
+  /** Set if the sender knows that the index has large blocks. Only sent to servers that support `large-blocks`. */
+  hasLargeBlocks: keyed("large_blocks", marker),
 };
 /** The record of the deployment. Only sent to servers that support `records`. */
 const record = optional(ATTACHED_RECORD);
@@ -248,6 +251,9 @@ export const NOT_ON_DISK = "image not on the disk";
  * Error text from a client that does not have the index. A client that never had a block responds with `NO_SUCH_BLOCK`.
  */
 export const INDEX_NOT_FOUND = "IndexNotFound";
+/** Error text for a side without the `large-blocks` feature that requests such an index. */
+export const INDEX_HAS_LARGE_BLOCKS =
+  "this version has blocks of 1 MiB, which need a newer release of Ciruela";
 export const INDEX_OVER_LIMIT = "index over limit";
 
 const UPLOAD_RESPONSE = {
@@ -262,6 +268,8 @@ const UPLOAD_RESPONSE = {
   unseenPeers: keyed("unseen_peers", optional(unsigned)),
   /** For a request with `isCode`, set if the path has no version yet and its base directory has no versions directory. */
   isFirstInPlace: keyed("first_in_place", marker),
+  /** Set if the accepted version replaces one with the other block size. */
+  changesBlockSize: keyed("block_size_changes", marker),
 };
 export type UploadResponse = Struct<typeof UPLOAD_RESPONSE>;
 
@@ -307,6 +315,8 @@ export const RESPONSES = messages({
      * `canary`.
      */
     canaries,
+    /** The names of the listed versions that have large blocks, if any. Only sent with the `large-blocks` feature. */
+    largeBlocks: keyed("large_blocks", advisory(listOf(text, LISTING_ENTRIES_MAX))),
     /** The digest of all logs of the server. It and `records` are only sent to servers that support `records`. */
     log: advisory(RECORD_DIGEST),
     records,

@@ -84,6 +84,7 @@ const LOCAL_PAGES: ReadonlyMap<string, PageFilter> = new Map([
     objectFilter({
       ...SERVER_FIELDS,
       after_pending: rows,
+      free_bytes: byKey,
       datagrams_refused: objectFilter(unchanged("from")),
     }),
   ],

@@ -79,7 +79,7 @@ function handleListingResponse(
 ): void {
   const { path } = tracked;
   const ours = versionFor(node, path, "offer");
-  if (response.type !== "GetBaseDir" || ours === null) return;
+  if (response.type !== "GetBaseDir" || ours === null || ours.hasLargeBlocks) return;
   const state = response.listing.find(([name]) => name === nameOf(path))?.[1];
   const theirs = state === undefined ? null : versionOf(state);
   const { image, timestamp, signatures } = ours;
@@ -104,7 +104,8 @@ function handleListingResponse(
  */
 function mayBeBehind(node: NodeState, peer: Peer, { path, image, pushed }: LegacyDownload): boolean {
   const ours = versionFor(node, path, "offer");
-  if (ours === null || (pushed !== null && compareVersions(pushed, ours) >= 0)) return false;
+  if (ours === null || ours.hasLargeBlocks || (pushed !== null && compareVersions(pushed, ours) >= 0))
+    return false;
   return ours.image !== image || peer.deleted.some((each) => each[0] === path && each[1] === image);
 }
 

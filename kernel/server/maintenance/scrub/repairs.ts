@@ -52,6 +52,7 @@ import { cachedIndex } from "../../../core/index/cache.ts";
 import { isOnUnmountedVolume } from "./unmounted-volumes.ts";
 import { isRescanning, scanFieldOf } from "../../state/maintenance/directories.ts";
 import { noteAwaitedRepair } from "../../state/releases/hooks.ts";
+import { endOfBlockRange } from "../../../core/index/block-size.ts";
 
 /** Maximum number of concurrent repairs, so that a failing disk leaves download slots for new versions. */
 const REPAIRS_MAX = 5;
@@ -263,7 +264,7 @@ function nextBlocks(
     return shouldRead ? { index, from: 0 } : null;
   }
   if (outcome.kind !== "blocks" || outcome.wrong !== null || last === null) return null;
-  const from = last.from + node.config.limits.scrubBlocks;
+  const from = endOfBlockRange(last.index, last.from, node.config.limits.scrubBlocks);
   return from < last.index.blockCount ? { index: last.index, from } : null;
 }
 

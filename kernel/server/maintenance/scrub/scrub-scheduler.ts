@@ -22,7 +22,7 @@ import { basesOf, getEntry, pathsIn, setTreeState } from "../../../reconciliatio
 import { sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
 import { type ImageId, type MonoMs, parentOf, type VPath } from "../../../core/model/ids.ts";
 import { cachedIndex } from "../../../core/index/cache.ts";
-import type { PackedIndex } from "../../../core/index/packed.ts";
+import { type PackedIndex, BLOCK_BYTES } from "../../../core/index/packed.ts";
 import { updateDamageProblem } from "../../monitoring/problems/image-problems.ts";
 import { expectedVersionAt, imageFor, isUnverifiedAt, versionFor } from "../../state/path-state.ts";
 import { type NodeState, logEvent } from "../../state/node-state.ts";
@@ -36,6 +36,7 @@ import {
 import { isOnUnmountedVolume } from "./unmounted-volumes.ts";
 import { reportExpiringProblem } from "../../monitoring/problems/expiring-problems.ts";
 import type { DiskValue, OtherRoot } from "../../../storage/disk-results.ts";
+import { endOfBlockRange } from "../../../core/index/block-size.ts";
 
 export type ScrubTask =
   | { readonly kind: "shape"; readonly path: VPath; readonly image: ImageId }
@@ -89,7 +90,7 @@ export function nextScrubTask(node: NodeState): ScrubTask | null {
 
 export function scrubTaskOf(node: NodeState, { path, image, index, from }: ScrubProgress): ScrubTask {
   if (index === null) return { kind: "shape", path, image };
-  const end = Math.min(from + node.config.limits.scrubBlocks, index.blockCount);
+  const end = endOfBlockRange(index, from, node.config.limits.scrubBlocks);
   return { kind: "blocks", path, index, from, end };
 }
 
@@ -198,9 +199,11 @@ function advanceProgress(
 ): ScrubProgress | null {
   const { path, image, cursor } = current;
   const index = result.kind === "shape" ? result.index : current.index;
-  const first = index === null || cursor === undefined ? 0 : blockAtCursor(index, cursor);
-  const from = result.kind === "shape" ? first : current.from + node.config.limits.scrubBlocks;
-  return index !== null && from < index.blockCount ? { path, image, index, from } : null;
+  if (index === null) return null;
+  const first = cursor === undefined ? 0 : blockAtCursor(index, cursor);
+  const from =
+    result.kind === "shape" ? first : endOfBlockRange(index, current.from, node.config.limits.scrubBlocks);
+  return from < index.blockCount ? { path, image, index, from } : null;
 }
 
 type Damage = {
@@ -284,7 +287,7 @@ export function tryVerifyInline(node: NodeState, path: VPath, index: PackedIndex
   if (index.blockCount === 0) return false;
   if (isUnverifiedAt(node, path)) return true; // This happens once, so it needs no budget.
   const blocks = Math.ceil(
-    Math.max(index.totalBytes / index.blockBytes, index.blockCount / SMALL_BLOCKS_PER_BLOCK),
+    Math.max(index.totalBytes / BLOCK_BYTES, index.blockCount / SMALL_BLOCKS_PER_BLOCK),
   );
   const { readAtOnceBlocks } = node.config.limits;
   const from = Math.max(node.scrub.inlineBusyUntil, node.now.mono);

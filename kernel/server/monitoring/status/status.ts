@@ -169,6 +169,7 @@ function summaryPage(node: NodeState): Json {
       from: recentUnlistedSenders(view, node.runtime.clock.mono),
     },
     transfer: node.gc.transfer,
+    free_bytes: freeBytesOf(node),
     conflicts: Object.fromEntries(
       [...node.antiEntropy.conflicts].map(([path, { ours, theirs }]) => [path, { ours, theirs }]),
     ),
@@ -176,6 +177,16 @@ function summaryPage(node: NodeState): Json {
     problems: problemRows(node),
     after_pending: afterPending(node),
   };
+}
+
+/** Returns the free space of each directory whose disk has been measured. */
+function freeBytesOf({ config, space }: NodeState): Json {
+  return Object.fromEntries(
+    config.directories.flatMap(({ key, root }) => {
+      const volume = space.volumes.get(root);
+      return volume === undefined || volume.totalBytes === 0 ? [] : [[key, volume.freeBytes]];
+    }),
+  );
 }
 
 /**

@@ -12,13 +12,9 @@ import { type CatalogEntry, headOf, type PendingUpload } from "../../../reconcil
 import { type ResolutionRules, resolveConflict } from "../../../reconciliation/conflict-resolution.ts";
 import { compareBytes } from "../../../core/base/text.ts";
 import { withProvenance, isRollbackOf } from "../../../reconciliation/version-role.ts";
-import {
-  mergeVersions,
-  provenanceOf,
-  type Version,
-  type UploadMode,
-} from "../../../reconciliation/version.ts";
+import { mergeVersions, type Version, type UploadMode } from "../../../reconciliation/version.ts";
 import type { Upload } from "../../state/replication/admission.ts";
+import { provenanceOf } from "../../../core/wire/signed-state.ts";
 
 export type AdmissionRules = Omit<ResolutionRules, "latest"> & { readonly futureSkewMs: number };
 

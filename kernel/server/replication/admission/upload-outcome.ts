@@ -44,6 +44,7 @@ import { recordUploader } from "../../state/replication/receipts.ts";
 import { noteFailedVersion } from "../../monitoring/problems/failed-versions.ts";
 import { sum } from "../../../core/base/iterables.ts";
 import { unseenPeerEntries } from "../../cluster/membership/roster.ts";
+import { connSupports } from "../../../rpc/connections.ts";
 
 /** A rejected upload. `isTemporary` is true if a disk error or a limit caused it, so that a retry may succeed. */
 export type UploadRejection = {
@@ -167,10 +168,17 @@ export function respondToUpload(node: NodeState, upload: Upload, reason: string 
     isCounted ? unseenPeerEntries(node) : [],
     ({ probes }) => type === "AppendDir" || probes?.reported == null,
   );
+  const { committed } = getEntry(node.catalog, upload.path);
+  const changesBlockSize =
+    accepted &&
+    committed !== null &&
+    committed.image !== upload.version.image &&
+    committed.hasLargeBlocks !== upload.version.hasLargeBlocks &&
+    connSupports(node.connections, sender.conn, "large-blocks");
   const isFirstInPlace =
     accepted &&
     sender.isCode === true &&
-    getEntry(node.catalog, upload.path).committed === null &&
+    committed === null &&
     directoryAt(node.config, upload.path)?.versions === undefined;
   sendResponse(node, requester, {
     type,
@@ -181,6 +189,7 @@ export function respondToUpload(node: NodeState, upload: Upload, reason: string 
     ...(isScanning && { isScanning }),
     ...(unseenPeers > 0 && { unseenPeers }),
     ...(isFirstInPlace && { isFirstInPlace }),
+    ...(changesBlockSize && { changesBlockSize }),
   });
   discardPushedIndex(node.downloads, sender.conn);
   if (!accepted) return;

@@ -53,6 +53,7 @@ import { handlePeerLogDigest, requestLogComparison } from "../../records/reconci
 import { forgetHolder, recordHolder } from "../../maintenance/scrub/missing-paths.ts";
 import { requestPage, sendGossip, sendPeerRequest } from "../../state/network-effects.ts";
 import { forgetDifferences, hasRecords, recordDifferences } from "./differences.ts";
+import { listingOfResponse } from "../../cluster/membership/large-blocks.ts";
 
 export const RECONCILIATIONS_MAX = 64;
 /** Number of entries requested in a partial listing, as a fraction of the limit `longListingEntries`. */
@@ -221,7 +222,7 @@ export function retryListingRequest(node: NodeState, key: ListingKey): void {
 /** Handles a peer's listing response. Hashing a long listing is delegated to the adapter. */
 export function handleListingResponse(node: NodeState, key: ListingKey, response: Response): void {
   if (response.type !== "GetBaseDir") return retryListingRequest(node, key);
-  const { listing, canaries } = response;
+  const [listing, { canaries }] = [listingOfResponse(response), response];
   if (canaries !== undefined) recordListedPlans(node, baseOfKey(key), listing, canaries);
   for (const address of node.antiEntropy.inFlight.get(key)?.sources.slice(0, 1) ?? []) {
     receivePeerRecords(node, address, response.records);

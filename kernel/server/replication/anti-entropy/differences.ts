@@ -24,6 +24,7 @@ import type { NodeState } from "../../state/node-state.ts";
 import { isHalted } from "../../state/releases/halted-rollouts.ts";
 import { hookSettingsAt } from "../../state/releases/hooks.ts";
 import type { Difference, ListingKey } from "../../state/replication/anti-entropy.ts";
+import { findWithheldVersions } from "../../cluster/membership/large-blocks.ts";
 
 const SUBJECT = "versions of ";
 const RECHECK_MS = 60_000;
@@ -94,7 +95,10 @@ export function hasRecords({ gossip }: NodeState, address: Address): boolean {
 /** Called once per gossip round. */
 export function reportDifferences(node: NodeState): void {
   const { differences, reconciled } = node.antiEntropy;
-  const problems = new Map<ProblemSubject, Problem>(findStalledRollouts(node));
+  const problems = new Map<ProblemSubject, Problem>([
+    ...findWithheldVersions(node),
+    ...findStalledRollouts(node),
+  ]);
   for (const [path, { code, version, address, key, since, seenAt }] of differences) {
     const head = headOf(getEntry(node.catalog, path));
     // A peer that supports records applies a removal, or reports why it does not.

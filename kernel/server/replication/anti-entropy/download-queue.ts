@@ -92,13 +92,21 @@ export function isBaseOf({ numLevels }: DirectoryConfig, base: VPath): boolean {
 export function queueAnnouncedVersion(
   node: NodeState,
   conn: ConnId,
-  { path, image, timestamp, signatures, canary, records }: Extract<Notification, { type: "Follow" }>,
+  {
+    path,
+    image,
+    timestamp,
+    signatures,
+    hasLargeBlocks,
+    canary,
+    records,
+  }: Extract<Notification, { type: "Follow" }>,
 ): void {
   const address = peerAddressOf(node, conn);
   if (address === null || !connSupports(node.connections, conn, "follow")) return;
   if (proofOf(node.connections, conn)?.by === "cluster" && !mayAcceptPeerUpdates(node, address)) return;
   receivePeerRecords(node, address, records);
-  const version = { timestamp, image, signatures };
+  const version = { timestamp, image, signatures, ...(hasLargeBlocks && { hasLargeBlocks }) };
   const isSame = (each: Upload | PeerOffer): boolean =>
     each.path === path && compareVersions(each.version, version) === 0;
   for (const upload of node.admission.uploads.values()) if (isSame(upload)) return;

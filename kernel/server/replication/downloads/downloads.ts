@@ -106,6 +106,7 @@ import { broadcastGossip } from "../../state/network-effects.ts";
 import type { DiskResult } from "../../../storage/disk-results.ts";
 import { incompleteScanAt } from "../../state/maintenance/directories.ts";
 import { recordPeerTimes, requestPeerTimes, withPeerTimes } from "./peer-times.ts";
+import { recordBlockSize } from "./large-block-transfers.ts";
 
 export const SWEEP_INTERVAL_MS = 250;
 
@@ -132,6 +133,7 @@ export function startPendingDownload(node: NodeState, path: VPath, directory: Di
   const early = node.downloads.early.get(path);
   node.downloads.early.delete(path);
   if (early?.pending.stage === pending.stage) {
+    recordBlockSize(node, early);
     setRunning(node, early);
     return runScheduler(node, (view) => handleRecordStored(early, view));
   }
@@ -427,6 +429,7 @@ function applyDownloadActions(node: NodeState, actions: readonly DownloadOutput[
         sendSourceRequest(node, each.download, each.purpose, each.request);
         break;
       case "indexed":
+        recordBlockSize(node, each.download);
         announceIndex(node, each.download);
         break;
       case "follow":

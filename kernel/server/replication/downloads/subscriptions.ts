@@ -11,7 +11,7 @@ import { supportsFeature } from "../../../core/features/feature.ts";
 import { canaryOf } from "../../releases/canary/commit-gate.ts";
 import { takeDueAnnouncements } from "../../../block-scheduling/sources/block-announcements.ts";
 import { newNeighbour, removeNeighbour } from "../../../block-scheduling/sources/neighbours.ts";
-import type { Download } from "../../../block-scheduling/download-state.ts";
+import { type Download, isWorthFollowing } from "../../../block-scheduling/download-state.ts";
 import { selectZoneNeighbours, setCrossZoneShare } from "../../../block-scheduling/sources/zones.ts";
 import { peersServing } from "../../../gossip/peer-table.ts";
 import type { Address, ConnId, ImageId } from "../../../core/model/ids.ts";
@@ -26,6 +26,7 @@ import { recordsFieldOf } from "../../records/version-records.ts";
 import { announceEpoch } from "../../state/replication/epoch-announcements.ts";
 import { peerAddressOf, sendNotification } from "../../state/network-effects.ts";
 import { versionFor } from "../../state/path-state.ts";
+import { mayOffer } from "../../cluster/membership/large-blocks.ts";
 
 /** Maximum number of images that one connection may subscribe to. */
 const SUBSCRIPTIONS_MAX = 64;
@@ -44,7 +45,10 @@ const INDEX_ONLY: BlockAvailability = { kind: "bits", from: 0, bits: new Uint8Ar
 export function subscribeToNeighbours(node: NodeState, download: Download): void {
   if (!node.config.features.includes("follow")) return;
   const { path, pending, neighbours } = download;
-  const members = peersServing(node.gossip.view, path).filter((peer) => supportsFeature(peer, "follow"));
+  const members = peersServing(node.gossip.view, path).filter(
+    (peer) =>
+      supportsFeature(peer, "follow") && (!pending.hasLargeBlocks || supportsFeature(peer, "large-blocks")),
+  );
   const self = { machine: node.config.machine, zone: node.config.settings.zone };
   const { index, blocks } = download;
   const bytes = index === null ? 0 : (blocks.length * index.totalBytes) / Math.max(1, index.blockCount);
@@ -80,7 +84,8 @@ export function sendPendingSubscriptions(node: NodeState, conn: ConnId): void {
 }
 
 function sendFollow(node: NodeState, conn: ConnId, number: number, { path, pending }: Download): void {
-  const { image, timestamp, signatures } = pending;
+  if (!mayOffer(node, conn, pending)) return; // The peer has been downgraded since its last gossip.
+  const { image, timestamp, signatures, hasLargeBlocks } = pending;
   const plan = connSupports(node.connections, conn, "canary")
     ? canaryOf(node, path, pending)?.plan
     : undefined;
@@ -96,6 +101,7 @@ function sendFollow(node: NodeState, conn: ConnId, number: number, { path, pendi
     image,
     timestamp,
     signatures,
+    ...(hasLargeBlocks && { hasLargeBlocks }),
     ...canary,
     ...records,
   });
@@ -103,7 +109,7 @@ function sendFollow(node: NodeState, conn: ConnId, number: number, { path, pendi
 
 /** Subscribes to neighbours that have become reachable since the download started. */
 export function refreshSubscriptions(node: NodeState, download: Download): void {
-  if (download.phase.kind === "blocks" && (download.slots?.count ?? 0) > node.config.limits.followBlocksMin)
+  if (download.phase.kind === "blocks" && isWorthFollowing(download, node.config.limits))
     subscribeToNeighbours(node, download);
 }
 

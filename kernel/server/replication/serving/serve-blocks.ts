@@ -165,7 +165,7 @@ function serveFrom(
     block < index.blockCount && (download === null || hasStored(download, block));
   const given: number[] = [];
   const parts: { readonly location: ReturnType<typeof locateBlock> }[] = [];
-  const bytesMax = responseBytesMaxOf(node.connections, requester.conn);
+  const bytesMax = Math.max(index.blockBytes, responseBytesMaxOf(node.connections, requester.conn));
   let bytes = 0;
   for (const [at, block] of requested.entries()) {
     if (!isAvailable(block)) continue;

@@ -21,8 +21,9 @@ import type {
 import { peerSupportsNonUtf8 } from "../../cluster/membership/version-detection.ts";
 import type { DiskResult } from "../../../storage/disk-results.ts";
 import { versionFor } from "../../state/path-state.ts";
-import { NOT_ON_DISK } from "../../../core/wire/messages/message-types.ts";
+import { NOT_ON_DISK, INDEX_HAS_LARGE_BLOCKS } from "../../../core/wire/messages/message-types.ts";
 import { sendFailedReceipt } from "../receipts/receipts.ts";
+import { hasLargeBlocks } from "../../../core/index/block-size.ts";
 
 const FOOTER_BYTES = 65;
 
@@ -56,7 +57,7 @@ export function serveIndex(node: NodeState, requester: Requester, query: IndexQu
   if (query.type === "GetIndex") {
     const { image, sums } = query;
     const waiting = { kind: "serve_index", requester, image, query } as const;
-    const text = downloadingIndexText(node, image);
+    const text = downloadingIndexText(node, requester.conn, image);
     // Read the index as text first. `handleIndexRead` falls back to raw bytes if the requester supports them.
     if (text === null) return readIndex(node, waiting, true);
     if (sums === undefined) return sendResponse(node, requester, { type: "GetIndex", data: text });
@@ -77,12 +78,13 @@ export function serveIndex(node: NodeState, requester: Requester, query: IndexQu
 type IndexRead = Extract<ServingOperation, { kind: "serve_index" }>;
 
 function readIndex(node: NodeState, waiting: IndexRead, isTextOnly: boolean): void {
-  const {
-    image,
-    query: { sums },
-  } = waiting;
+  const { image, query, requester } = waiting;
+  const { sums } = query;
+  const isIdOnly = query.type === "GetIndexAt" && query.idOnly === true;
+  const acceptsAnySize = isIdOnly || connSupports(node.connections, requester.conn, "large-blocks");
   const options = {
     ...(isTextOnly ? ({ textOnly: true } as const) : {}),
+    ...(acceptsAnySize ? {} : ({ smallBlocksOnly: true } as const)),
     ...(sums === undefined ? {} : { sums }),
   };
   requestDisk(node, waiting, { kind: "read_index", image, ...options });
@@ -92,6 +94,8 @@ export function handleIndexRead(node: NodeState, waiting: IndexRead, result: Dis
   const { requester, image, query } = waiting;
   if (!result.ok && result.code === "index_not_text" && peerSupportsNonUtf8(node, requester.conn))
     return readIndex(node, waiting, false);
+  if (!result.ok && result.code === "index_large_blocks")
+    return sendErrorResponse(node, requester, INDEX_HAS_LARGE_BLOCKS);
   // Without its index, a version can be neither confirmed nor replicated, so do not wait for the periodic scrub.
   const path = query.type === "GetIndex" ? query.hint : query.path;
   if (!result.ok && result.code === "index_missing" && path !== null) noteFailedRead(node, path, image);
@@ -114,10 +118,12 @@ export function handleIndexRead(node: NodeState, waiting: IndexRead, result: Dis
 
 /** Returns the in-memory index text of an image that is being downloaded, since it may not be on the disk yet. */
 function downloadingIndexText(
-  { downloads: { running, early } }: NodeState,
+  { downloads: { running, early }, connections }: NodeState,
+  conn: ConnId,
   image: ImageId,
 ): Uint8Array | null {
   for (const { pending, index, text } of [...running.values(), ...early.values()])
-    if (pending.image === image && index !== null && text !== null) return text;
+    if (pending.image === image && index !== null && text !== null)
+      return !hasLargeBlocks(index) || connSupports(connections, conn, "large-blocks") ? text : null;
   return null;
 }

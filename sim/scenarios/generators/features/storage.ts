@@ -155,7 +155,7 @@ export const STORAGE_FEATURES: FeatureTable = {
     settings: ({ pick }) =>
       [
         "block-runs.LARGE_FILE_BYTES_MIN=1 verifiedCacheBytesMin=1",
-        pick("clones=yes", "clones=yes", ""),
+        pick("clones=yes", "clones=yes wide-clones=yes", ""),
         pick("", "commit.SYNCFS_BYTES_MIN=1", "commit.SYNCFS_BYTES_MIN=1"),
         pick("", "reuse-blocks.REQUEST_BYTES_MAX=32768 clone-runs.CLONE_BYTES_MAX=32768"),
         pick("", "deltaBytesMin=1", "deltaBytesMin=1"),

@@ -4,6 +4,7 @@ import { TEXT_CONTENTS } from "../../../world/disk/content/generated-trees.ts";
 import { fault, reboot } from "../faults/fault-table.ts";
 import { type FeatureTable, type Operation, repeated } from "../generator-context.ts";
 import { read, upload } from "./clients.ts";
+import { PAGED_CONTENTS } from "../../../world/disk/content/paged-trees.ts";
 
 /** Starts an upload that takes about a second, and waits until it is in progress. */
 const slowUpload: Operation = ({ next, client, pick, below }) => [
@@ -52,6 +53,40 @@ export const TRANSFER_FEATURES: FeatureTable = {
         200 + below(800),
         `reset ${server} *`,
       ],
+    ],
+  },
+  // Most versions have blocks of 1 MiB (`world-plan.ts`), and a server or client may not support them.
+  largeBlocks: {
+    weight: 0,
+    likes: ["versions", "hooks", "minority"],
+    faults: ["reset", "cut", "io", "rot", "edit", "crash_weak", "restart", "client_crash"],
+    phases: ["preparing", "fetching", "serving", "committing"],
+    trees: ({ pick, below }) => ({
+      size: pick(
+        "files=3 bytes=70000",
+        "files=3 bytes=70000",
+        "files=2 bytes=150000",
+        "files=1 bytes=2300000",
+      ),
+      first: pick(1, TEXT_CONTENTS.from, EDITED_CONTENTS.from, PAGED_CONTENTS.from) + below(20),
+    }),
+    settings: ({ pick }) => `${pick("", "versions=2")} ${pick("", "", "clones=yes")}`,
+    setup: ({ other, oneIn }) => (oneIn(4) ? [`disable ${other} large-blocks`] : []),
+    operations: [
+      upload,
+      read,
+      ({ again }) => [again()],
+      ({ back }) => [back()],
+      ({ next, uploader }) => [next(`old=${uploader()} part=yes`)],
+      ({ change, server, pick }) => [change(pick("bytes=70000", "bytes=70000 mount=yes", ""), server)],
+      ({ command, deploy, pick }) => [
+        pick(
+          () => command("rollback"),
+          () => deploy(),
+        )(),
+      ],
+      ({ next, client, other, pick }) => [next(), `rate ${pick(client(), other)} up=256 down=256`],
+      (step) => [...slowUpload(step), ...reboot(step)],
     ],
   },
   // Some thresholds of the protocol are fixed, and only an image of this size exceeds them.

@@ -26,7 +26,7 @@ import {
   statOf,
 } from "../state/inodes.ts";
 import { sumBlocks } from "./weak-checksums.ts";
-import { withSize, sliceOf, withWrite } from "../state/file-bytes.ts";
+import { withSize, sliceOf, withWrite, FILE_CHUNK_BYTES } from "../state/file-bytes.ts";
 import type { SharedExtents } from "../state/shared-extents.ts";
 import { createReaderLocks, type ReaderLocks } from "../state/reader-locks.ts";
 
@@ -89,7 +89,7 @@ export type DiskCalls = {
   readonly closeAllHandles: () => void;
   readonly setFaultHook: (hook: FaultHook | null) => void;
   /** Lets files share extents. By default, the calls for that fail with `unsupported`. */
-  readonly enableCloning: () => void;
+  readonly enableCloning: (alignment?: number) => void;
   readonly setStampQuality: (quality: StampQuality) => void;
   /** Sets how file names are compared below a root directory. By default, names are compared byte by byte. */
   readonly setNames: (root: RootName, rule: FileNameRule) => void;
@@ -138,6 +138,7 @@ export function createDiskCalls(
   const rules = new Map<RootName, FileNameRule>();
   let stampQuality: StampQuality | null = null;
   let canClone = false;
+  let alignment = FILE_CHUNK_BYTES;
   let lastCloneCall = 0;
   let calls = 0;
   let volumeWrite: string | null = null;
@@ -289,7 +290,7 @@ export function createDiskCalls(
         return undefined;
       }
       case "stat":
-        return statOf(handleState(call.handle).node);
+        return { ...statOf(handleState(call.handle).node), ...(canClone && { alignment }) };
       case "stat_name":
         return statOf(mountAt(call.dir, call.name)?.volume ?? existing(call.dir, call.name));
       case "list":
@@ -465,7 +466,8 @@ export function createDiskCalls(
         const [target, source] = [writable(call.handle, "io"), file(call.source)];
         if (!canClone) return fail("unsupported");
         if (target.device !== source.device) return fail("other_device");
-        if (!extents.clone(target, call.offset, source, call.sourceOffset, call.length)) fail("unsupported");
+        if (!extents.clone(target, call.offset, source, call.sourceOffset, call.length, alignment))
+          fail("unsupported");
         lastCloneCall = calls;
         return touch(target, true);
       }
@@ -578,7 +580,7 @@ export function createDiskCalls(
     setFaultHook(next) {
       hook = next;
     },
-    enableCloning: () => void (canClone = true),
+    enableCloning: (bytes = alignment) => void ([canClone, alignment] = [true, bytes]),
     setStampQuality: (quality) => void (stampQuality = quality),
     setNames(root, rule) {
       rules.set(root, rule);

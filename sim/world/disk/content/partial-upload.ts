@@ -28,9 +28,15 @@ export type PartialUpload = {
 
 const CHANGES_DIRECTORY = "changes";
 
-export function buildPartialUpload(content: Content, before: Content): PartialUpload {
-  const builder = createBuilder("blake2b/256", BLOCK_BYTES, true);
-  const existingBlocks = new Set([...before.values()].flatMap((entry) => blocksOf(entry).map(byteString)));
+export function buildPartialUpload(
+  content: Content,
+  before: Content,
+  blockBytes = BLOCK_BYTES,
+): PartialUpload {
+  const builder = createBuilder("blake2b/256", blockBytes, true);
+  const existingBlocks = new Set(
+    [...before.values()].flatMap((entry) => blocksOf(entry, blockBytes).map(byteString)),
+  );
   const blocks: Uint8Array[] = [];
   const ranges: SourceBlockRange[] = [];
   const files = new Map<string, ContentEntry>([[CHANGES_DIRECTORY, { kind: "directory" }]]);
@@ -40,7 +46,7 @@ export function buildPartialUpload(content: Content, before: Content): PartialUp
       if (entry.kind === "link") addLink(builder, name, entry.target);
       if (entry.kind !== "file") continue;
       const first = addFile(builder, name, entry.executable, entry.bytes.length);
-      const fileBlocks = blocksOf(entry);
+      const fileBlocks = blocksOf(entry, blockBytes);
       blocks.push(...fileBlocks);
       // Start the data file with a padding byte that belongs to no block.
       const chunks: Uint8Array[] = [Uint8Array.of(0)];
@@ -81,10 +87,10 @@ function leavesOf(content: Content, directory: string): readonly (readonly [Byte
     .toSorted(([a], [b]) => (a < b ? -1 : 1));
 }
 
-function blocksOf(entry: ContentEntry): readonly Uint8Array[] {
+function blocksOf(entry: ContentEntry, blockBytes: number): readonly Uint8Array[] {
   if (entry.kind !== "file") return [];
   const { bytes } = entry;
-  return Array.from({ length: Math.ceil(bytes.length / BLOCK_BYTES) }, (_, at) =>
-    bytes.subarray(at * BLOCK_BYTES, (at + 1) * BLOCK_BYTES),
+  return Array.from({ length: Math.ceil(bytes.length / blockBytes) }, (_, at) =>
+    bytes.subarray(at * blockBytes, (at + 1) * blockBytes),
   );
 }

@@ -26,12 +26,17 @@ export function createSharedExtents() {
     unshared: (bytes: Uint8Array): Uint8Array => (addresses.has(bytes) ? bytes.subarray() : bytes),
 
     /** Returns false, and changes nothing, unless the ranges are aligned and within the source. */
-    clone(target: FileNode, offset: number, source: FileNode, sourceOffset: number, length: number): boolean {
+    clone(
+      target: FileNode,
+      offset: number,
+      source: FileNode,
+      sourceOffset: number,
+      length: number,
+      alignment: number,
+    ): boolean {
       const end = sourceOffset + length;
       const isTail = end === source.bytes.size && offset + length >= target.bytes.size;
-      const isAligned = [offset, sourceOffset, isTail ? 0 : length].every(
-        (each) => each % FILE_CHUNK_BYTES === 0,
-      );
+      const isAligned = [offset, sourceOffset, isTail ? 0 : length].every((each) => each % alignment === 0);
       if (!isAligned || end > source.bytes.size) return false;
       for (let at = 0; at < length; at += FILE_CHUNK_BYTES) {
         const nth = (sourceOffset + at) / FILE_CHUNK_BYTES;

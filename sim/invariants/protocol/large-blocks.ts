@@ -1,0 +1,57 @@
+/**
+ * A server without the `large-blocks` feature never receives such an index, and is never offered a version whose client has
+ * stated its block size. A client that only signs an image again does not know that size.
+ */
+import { cborFieldOf, hexFieldOf } from "../frame-decoder.ts";
+import type { InvariantFactory } from "../invariant.ts";
+import { Violation } from "../violation.ts";
+import { hasTrueMessages } from "./preconditions.ts";
+import { type Model } from "../../model/model.ts";
+
+/** A client refuses an upload only if it has large blocks, and a server has lacked the feature. */
+export function mayRefuseLargeBlocks(model: Model, upload: { readonly hasLargeBlocks?: boolean }): boolean {
+  const lacksFeature = (host: string): boolean =>
+    model.configsSince(host, 0).some(({ features }) => !features.includes("large-blocks"));
+  return (
+    upload.hasLargeBlocks === true &&
+    ([...model.servers.keys()].some(lacksFeature) || !hasTrueMessages(model))
+  );
+}
+
+export const withheldLargeBlocks: InvariantFactory = ({ model }) => {
+  const isUnsupported = (host: string, image: string): boolean =>
+    model.hasLargeBlocks(image) &&
+    model.servers.has(host) &&
+    model.configsSince(host, 0).every(({ features }) => !features.includes("large-blocks"));
+
+  return {
+    onStep({ name }, { received, finished }) {
+      if (model.blockSizes.size === 0 || !hasTrueMessages(model)) return;
+      const value = finished?.result.ok === true ? finished.result.value : null;
+      if (
+        value?.kind === "index" &&
+        isUnsupported(name, value.index.image) &&
+        !model.isImpaired(name, "disk_replaced")
+      )
+        throw new Violation("not_offered", `${name} has received an index with large blocks`);
+      if (received?.type !== "Follow") return;
+      const path = cborFieldOf(received.body, "path");
+      if (typeof path === "string") check(name, path, hexFieldOf(received.body, "id") ?? "");
+    },
+    onLog({ name }, { mark, path, image }) {
+      if (mark === "download_started" && hasTrueMessages(model) && !model.isImpaired(name, "disk_replaced"))
+        check(name, path, image);
+    },
+  };
+
+  function check(host: string, path: string, image: string): void {
+    if (
+      isUnsupported(host, image) &&
+      !model.signaturesOf(path, image).some((each) => each.isAutomatic || !each.hasFiles)
+    )
+      throw new Violation(
+        "not_offered",
+        `${host} was offered ${model.describe(path, image)}, which has large blocks`,
+      );
+  }
+};
