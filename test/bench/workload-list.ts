@@ -29,6 +29,7 @@ import { swarmBenchmarks } from "./rows/swarm-cpu.ts";
 import { incrementalUpdateBenchmarks } from "./rows/incremental-update.ts";
 import { steadyDeploymentsBenchmark } from "./rows/steady-deployments.ts";
 import { unchangedFilesBenchmarks } from "./rows/unchanged-files.ts";
+import { blockSizeBenchmark } from "./rows/block-sizes.ts";
 
 export const BENCHMARK_GROUPS: readonly BenchmarkGroup[] = [
   smallFileCopyBenchmarks,
@@ -36,6 +37,7 @@ export const BENCHMARK_GROUPS: readonly BenchmarkGroup[] = [
   unchangedFilesBenchmarks,
   steadyDeploymentsBenchmark,
   largeFileBenchmark,
+  blockSizeBenchmark,
   ...secondLargeFileBenchmarks,
   ...largeFileUpdateBenchmarks,
   insertionBenchmark,

@@ -7,7 +7,7 @@
 import { assert } from "../../core/base/assert.ts";
 import type { DiskRequest } from "../../storage/disk-requests.ts";
 import type { OpId } from "../../core/model/ids.ts";
-import type { PackedIndex } from "../../core/index/packed.ts";
+import { type PackedIndex, BLOCK_BYTES } from "../../core/index/packed.ts";
 import { hashesOfBlocks, blockLocationArrays } from "../../core/index/blocks/block-batch.ts";
 import { type BlockLocation, hashOfBlock, pathOf, locateBlock } from "../../core/index/accessors.ts";
 import { logLine } from "../../boundary/log-events.ts";
@@ -78,9 +78,10 @@ export function sendBlockRequest(
   const { holder } = source;
   const blocks = batch.map((slot) => download.blocks[slot] ?? 0);
   const hasOtherVersion = source.needsSingleRequests && source.mask === null;
-  const isNumbered =
-    blocks.length > 1 || (!source.client && !hasOtherVersion && view.supports(holder, "many-blocks"));
   const bytes = blocks.reduce((sum, block) => sum + locateBlock(index, block).length, 0);
+  // A client hashes a block that is requested by its hash, which is worth avoiding for a large one.
+  const prefersNumber = source.client ? bytes > BLOCK_BYTES && !source.needsSingleRequests : !hasOtherVersion;
+  const isNumbered = blocks.length > 1 || (prefersNumber && view.supports(holder, "many-blocks"));
   const creditUnits = creditUnitsOf(bytes);
   if (source.inflight === 0) source.busySince = view.now;
   occupyWindow(download, source, creditUnits);
@@ -210,7 +211,7 @@ export function handleBlockFailure(
   // A server that has a different version of the path cannot look up our blocks by number, but it may still find this
   // block by its hash.
   const hasOtherVersion = source?.mask === null && !source.needsSingleRequests && isNumbered;
-  if (source !== undefined && cause === "refused" && (source.client ? blocks.length > 1 : hasOtherVersion))
+  if (source !== undefined && cause === "refused" && (source.client ? isNumbered : hasOtherVersion))
     source.needsSingleRequests = true;
   else recordRequestFailure(download.sources, holder, view, cause);
 }
@@ -272,7 +273,8 @@ function buildWriteRequest(
   const { image, stage } = download.pending;
   const [first] = parts;
   assert(first !== undefined, "a write request contains at least one block");
-  if (parts.length === 1) {
+  // Only `write_blocks` hands its buffer to the storage thread without a copy.
+  if (parts.length === 1 && bytes.length <= BLOCK_BYTES) {
     const { entry, offset } = first.location;
     const hash = hashOfBlock(index, first.block);
     return { kind: "write_block", place, image, stage, file: pathOf(index, entry), offset, hash, bytes };
