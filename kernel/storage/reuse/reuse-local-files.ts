@@ -34,6 +34,7 @@ import {
 import { StorageRefusal } from "../io/storage-error.ts";
 import { usingTreePath } from "../io/base-directory.ts";
 import { type Base, liveTree, type Tree } from "../io/trees.ts";
+import { isLargeFile } from "../../core/index/blocks/block-runs.ts";
 
 /** Number of files processed between checkpoints, at which other routines may run. */
 const FILES_PER_CHECKPOINT = 64;
@@ -118,7 +119,10 @@ export function* linkByContent(
       ...(byContent.get(contentKey(index, entry)) ?? []),
     ];
     // Hard links share the executable bit, so a file whose bit differs must be copied instead.
-    const linkable = whole.filter((each) => kindOf(each.source.index, each.entry) === kindOf(index, entry));
+    const linkable = whole.filter(
+      (each) =>
+        kindOf(each.source.index, each.entry) === kindOf(index, entry) && !isLargeRename(target, path, each),
+    );
     if (yield* linkFirst(target, entry, linkable)) {
       markFileLinked(index, entry, prepared);
       copyCandidates[entry] = LINKED_NOW;
@@ -130,6 +134,18 @@ export function* linkByContent(
     if (candidates.length > 0) copies.push({ entry, candidates });
   }
   return copies;
+}
+
+/**
+ * A renamed file needs a later modification time, so the commit would replace its link with a copy, on one thread. A large one is
+ * instead cloned, or copied on several threads.
+ */
+function isLargeRename({ current }: ReuseTarget, path: ByteString, { source, entry }: SourceFile): boolean {
+  return (
+    source.tree.entry === current &&
+    isLargeFile(sizeOf(source.index, entry)) &&
+    pathOf(source.index, entry) !== path
+  );
 }
 
 /**
