@@ -4,7 +4,7 @@ import type { DirectoryConfig } from "../../boundary/config.ts";
 import { supportsFeature } from "../../core/features/feature.ts";
 import type { VPath } from "../../core/model/ids.ts";
 import { peersServing } from "../../gossip/peer-table.ts";
-import { summariseServers } from "../cluster/auth/format-server-list.ts";
+import { summariseServers } from "../cluster/membership/format-server-list.ts";
 import { uploadersOf } from "../cluster/auth/read-authorisation.ts";
 import { setProblem } from "../state/monitoring/problems.ts";
 import type { NodeState } from "../state/node-state.ts";

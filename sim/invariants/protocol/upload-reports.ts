@@ -19,7 +19,6 @@ import { findBrokenLaw, type Laws } from "../tables.ts";
 import { Violation } from "../violation.ts";
 import { hasFullMesh, hasIntactDisk, hasTrueMessages } from "./preconditions.ts";
 import { serversWithId } from "../../model/rollouts.ts";
-import { LARGE_BLOCKS_UNSUPPORTED } from "../../../kernel/client/upload/source/preflight.ts";
 import { mayRefuseLargeBlocks } from "./large-blocks.ts";
 
 type Reports = { [Type in UploaderReport["type"]]?: Extract<UploaderReport, { type: Type }>[] };
@@ -208,7 +207,7 @@ export const consistentReports: InvariantFactory = ({ model, clients }) => {
         if (
           report.type === "error" &&
           !(report.code === SOURCE_EMPTY && client.upload.isEmpty) &&
-          !(report.code === LARGE_BLOCKS_UNSUPPORTED && mayRefuseLargeBlocks(model, client.upload)) &&
+          !(report.code === "large_blocks_unsupported" && mayRefuseLargeBlocks(model, client.upload)) &&
           hasIntactDisk(model, host.name)
         )
           throw new Violation("source_blamed", `${host.name} reports ${report.code} of ${report.detail}`);

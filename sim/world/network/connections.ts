@@ -35,6 +35,8 @@ const HANDSHAKE_TIMEOUT_MICROS = 3 * SECOND;
 const IDLE_TIMEOUT_MICROS = 5 * SECOND;
 const PING_INTERVAL_MICROS = 1 * SECOND; // Interval between pings and between idle checks.
 const PROGRESS_INTERVAL_MICROS = 100 * MILLISECOND; // Interval at which a client is notified of progress on a partly received frame.
+/** Above the size of an ordinary response, a server is notified too, as is any process whose own link delays the frame. */
+const LARGE_FRAME_BYTES = 260 * 1024;
 const RETRANSMIT_MICROS = 200 * MILLISECOND;
 /** Only a client multiplexes the connections that it dials. */
 const MULTIPLEX_OFFER = /(, )?multiplex/;
@@ -252,7 +254,7 @@ export function createConnectionTable(
         to.endpoint.turns.at(arrival, () => end(link, to, "broken"));
     }
     scheduleArrival(link, to, pack(sent), arrival);
-    if (!to.endpoint.listens && arrival > firstByteAt + PROGRESS_INTERVAL_MICROS)
+    if (!to.endpoint.listens || bytes.length > LARGE_FRAME_BYTES)
       scheduleProgress(link, to, firstByteAt, arrival);
     if (onSent !== undefined) scheduleOnSent(from, departedAt, onSent);
   }
@@ -276,7 +278,8 @@ export function createConnectionTable(
     firstByteAt: number,
     arrival: number,
   ): void {
-    for (let at = firstByteAt + PROGRESS_INTERVAL_MICROS; at < arrival; at += PROGRESS_INTERVAL_MICROS)
+    const interval = to.endpoint.listens ? PING_INTERVAL_MICROS : PROGRESS_INTERVAL_MICROS;
+    for (let at = firstByteAt + interval; at < arrival; at += interval)
       timeline.at(Math.ceil(at), () => {
         if (to.state === "open" && canDeliver(link, to)) to.endpoint.handler.arriving?.(to.conn);
       });
@@ -313,6 +316,7 @@ export function createConnectionTable(
       timeline.now(),
       packed.length + FRAME_HEADER_BYTES,
     );
+    if (packed.length > LARGE_FRAME_BYTES) scheduleProgress(link, to, timeline.now(), receivedAt);
     // A process that is slow to read still receives every frame in order.
     to.readAt = Math.max(to.readAt, receivedAt, to.endpoint.stalledUntil);
     if (to.unread === 0 && to.readAt === timeline.now())

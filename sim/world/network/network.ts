@@ -57,7 +57,7 @@ export type NetworkHandler = {
   closed(conn: ConnId, why: CloseReason): void;
   /** Returns the frame that a client sends with its upgrade request. */
   earlyFrame?(conn: ConnId): Uint8Array | null;
-  /** Notifies a client that part of a long frame has arrived. */
+  /** Notifies a process that part of a long frame has arrived. */
   arriving?(conn: ConnId): void;
   /** Serves a status page. `proof` is the requester's authenticated identity, which a closed cluster requires. */
   page(path: string, proof?: AuthProof): Uint8Array | null;

@@ -185,7 +185,7 @@ function* advance(run: Deployment): UpdateRoutine<Progress> {
     const version = { ...(yield* run.command.host.identifyBase(settings.place, base)), image };
     if (checkSigner(run.command, settings.place, version) !== null) return { kind: "untrusted", version };
   }
-  // A rollback must not fail for this. It signs its target again instead.
+  // `deployWithRetention` turns this into `resign_instead` for a rollback.
   if (cause === "block_size") return { kind: "block_size", blockBytes: base.index.blockBytes };
   run.original ??= base.index;
   approved.add(image);

@@ -12,7 +12,7 @@ import type { NodeState } from "../../state/node-state.ts";
 import { isJsonObject, parseJsonPage } from "../../../boundary/status/status-page-parser.ts";
 import { setProblem } from "../../state/monitoring/problems.ts";
 import type { KeyedMode, SecurityMode } from "../../../boundary/security-mode.ts";
-import { summariseServers } from "./format-server-list.ts";
+import { summariseServers } from "../membership/format-server-list.ts";
 import type { PeerSecurityMode } from "../../state/cluster/auth.ts";
 import { requestPage } from "../../state/network-effects.ts";
 

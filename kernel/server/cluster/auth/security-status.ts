@@ -9,7 +9,7 @@ import { isOwnPeerEntry } from "../membership/roster.ts";
 import type { KeyId, SecurityMode } from "../../../boundary/security-mode.ts";
 import { fromHex, toBase64 } from "../../../core/base/text.ts";
 import { shortKeyId } from "../../state/cluster/auth-envelope.ts";
-import { formatServerList } from "./format-server-list.ts";
+import { formatServerList } from "../membership/format-server-list.ts";
 import { hasRevertedToPlaintext } from "./key-problems.ts";
 
 export type SecurityPage = {

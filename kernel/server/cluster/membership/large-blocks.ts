@@ -15,7 +15,7 @@ import { peersServing } from "../../../gossip/peer-table.ts";
 import { getEntry, headOf } from "../../../reconciliation/catalog.ts";
 import { connSupports } from "../../../rpc/connections.ts";
 import type { NodeState } from "../../state/node-state.ts";
-import { summariseServers } from "../auth/format-server-list.ts";
+import { summariseServers } from "./format-server-list.ts";
 
 type SizedListing = Pick<Extract<Response, { type: "GetBaseDir" }>, "listing" | "largeBlocks">;
 

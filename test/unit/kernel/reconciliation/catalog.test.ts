@@ -63,6 +63,7 @@ test("the catalog keeps no trace of a pending upload once it has been committed,
     committed: 0,
     pendingUploads: 0,
     sparse: new Map(),
+    largeBlockPaths: new Set(),
     unverified: new Set(),
     refCounts: new Map(),
   });

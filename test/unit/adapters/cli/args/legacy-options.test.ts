@@ -196,6 +196,7 @@ describe("client options", () => {
         "--drop-retained",
         "--allow-empty",
         "--copy-outside-links",
+        "--block-size",
         "--no-cache",
         "--redo",
         "--old-image",

@@ -213,7 +213,7 @@ test.each([
   ["assets deploy: retained next", 0, {}],
   ["deploy: no_assets retained next", 0, { build: SITE }],
   ["deploy: no_assets next", 0, { build: SITE, dropsRetained: true }],
-  ["deploy: base_unusable next", 0, { ...UNTRUSTED, read: [readOf({ ...SITE, blockBytes: 1 })] }],
+  ["deploy: base_unusable next", 0, { ...UNTRUSTED, read: [readOf({ ...SITE, hashName: "sha512/256" })] }],
   [": unreadable", 0, { read: [failedRead("deadline")] }],
   [": mismatch", 0, { oldImage: RIVAL, isDerived: true }],
   [": untrusted", 0, { ...UNTRUSTED, mustBeSigned: true }],

@@ -2,6 +2,7 @@
 import { expect, test } from "vitest";
 import * as queue from "../../../../../kernel/client/read/block-queue.ts";
 import { adjustBatchSize, fillBatchWindow } from "../../../../../kernel/client/read/request-sizing.ts";
+import { addDirectory, addFile, build, createBuilder } from "../../../../../kernel/core/index/builder.ts";
 
 test("requests needed blocks before read-ahead, and keeps that order after a backoff", () => {
   const fetching = queue.createReaderFetchState(0, 0);
@@ -38,12 +39,16 @@ test.each([
 
 test.each([
   [32_768, 0, 32],
+  [1_048_576, 0, 8],
   [1, 0, 256],
   [2_048, 48, 64],
   [2_048, 49, 49],
 ])("refills a window of %i-byte blocks only if a whole batch fits: from %i to %i", (bytes, before, after) => {
   const fetching = queue.createReaderFetchState(0, 1_000);
   queue.fillBlockWindow(fetching, before);
-  fillBatchWindow(fetching, { blockCount: 1_000, totalBytes: 1_000 * bytes });
+  const builder = createBuilder("blake2b/256", Math.max(32_768, bytes));
+  addDirectory(builder, "/");
+  for (let at = 0; at < 1_000; at++) addFile(builder, `${1_000 + at}`, false, bytes);
+  fillBatchWindow(fetching, build(builder));
   expect(fetching.slots.size).toBe(after);
 });

@@ -166,7 +166,8 @@ test.each([
   ["add ba drop superseded", { outcomes: [REDO], deadlineMs: 0 }],
   ["add ba add present merging", { outcomes: [{ ...REDO, isIn: true }], deadlineMs: 0, redo: 2 }],
   ["superseded", { ...AHEAD, redo: 0 }],
-  ["unsupported merging", { ...AHEAD, read: readOf({ ...indexOf(RIVAL), blockBytes: 1 }) }],
+  // Files of one block have the same hash with either size.
+  ["add cd made merging", { ...AHEAD, read: readOf({ ...indexOf(RIVAL), blockBytes: 1_048_576 }) }],
   ["unsupported merging", { ...AHEAD, read: readOf({ ...indexOf(RIVAL), hashName: "sha512/256" }) }],
   ["add present", OURS],
   ["add ab present", { ...OURS, standing: "undecided" }],

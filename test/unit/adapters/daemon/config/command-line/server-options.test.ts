@@ -135,7 +135,7 @@ test.each<[readonly string[], string]>([
   ],
   [
     ["--disable-feature", "wings"],
-    "option '--disable-feature <FEATURE>' argument 'wings' is invalid. Known features: many-blocks, follow, moved-blocks, hooks, canary, times, long-answers, short-listings, index-differences, compression, block-deltas, votes, disk-reports, membership, delta-recipes, records, reset, small-changes, watch, multiplex, early-offers.",
+    "option '--disable-feature <FEATURE>' argument 'wings' is invalid. Known features: many-blocks, follow, moved-blocks, hooks, canary, times, long-answers, short-listings, index-differences, compression, block-deltas, votes, disk-reports, membership, delta-recipes, records, reset, small-changes, watch, multiplex, early-offers, large-blocks.",
   ],
   [["extra"], "too many arguments. Expected 0 arguments but got 1: extra."],
   [["--port"], "option '--port <n>' argument missing"],

@@ -33,6 +33,16 @@ test.each([
   expect(bodies.map((body) => codeOf(`${HEADER}\n/\n${body}\n${HASH}\n`))).toEqual(bodies.map(() => code));
 });
 
+test.each([
+  ["valid", 1_048_576, `  a f 32769 ${HASH}`],
+  ["valid", 1_048_576, `  a f 1048577 ${HASH} ${HASH}`],
+  ["index_bad_hash_count", 1_048_576, `  a f 1048577 ${HASH}`],
+  ["index_bad_block_size", 1_048_576, `  a f 32768 ${HASH}`],
+  ["index_bad_block_size", 65_536, `  a f 32769 ${HASH}`],
+])("an index is %s with blocks of %i bytes (%#)", (code, bytes, body) => {
+  expect(codeOf(`${HEADER.replace("32768", bytes)}\n/\n${body}\n${HASH}\n`)).toBe(code);
+});
+
 const withHeader = (header) => `${header}\n/\n${HASH}\n`;
 test.each([
   ["valid", [withHeader(`${HEADER} a=`.padEnd(4_095, "b"))]],

@@ -4,7 +4,7 @@ import { OPEN_SECURITY, type SecurityMode } from "../../../../../../kernel/bound
 import { encodePacket } from "../../../../../../kernel/core/wire/packets/packet-codec.ts";
 import { setPeerList } from "../../../../../../kernel/gossip/peer-table.ts";
 import { hasAuthenticated } from "../../../../../../kernel/server/cluster/auth/authenticated-peers.ts";
-import { formatServerList } from "../../../../../../kernel/server/cluster/auth/format-server-list.ts";
+import { formatServerList } from "../../../../../../kernel/server/cluster/membership/format-server-list.ts";
 import { authenticateDatagram } from "../../../../../../kernel/server/cluster/auth/incoming-datagrams.ts";
 import {
   checkPeerKeys,
