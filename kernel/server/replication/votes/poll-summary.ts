@@ -266,7 +266,8 @@ export function missingMajorityIn(
   const servers = epoch === null ? configured : voters.map(asSeenByClients);
   const absent = servers.filter(
     (each) =>
-      !isAvailable(each) && !(canJoin && each.state === "joining" && each.response?.epochId === epoch.id),
+      abstainsOnPath(round, each) ||
+      (!isAvailable(each) && !(canJoin && each.state === "joining" && each.response?.epochId === epoch.id)),
   );
   const size = servers.length;
   if (size - absent.length >= (epoch === null ? size : majorityOf(size))) return null;
@@ -282,6 +283,13 @@ export function missingMajorityIn(
     return { name, address, cause: "unreachable", ...(isSlow && { isSlow }) };
   });
   return { epoch: epoch?.number ?? 0, size, missing };
+}
+
+/** Returns true for an active voter that has no reading of the round's path, because its `num-levels` differs. */
+function abstainsOnPath({ request }: Round, server: ServerSummary): boolean {
+  const { response } = server;
+  if (request.operation.kind !== "read" || !isAvailable(server)) return false;
+  return response?.result.kind === "none" && response.epochId === request.epoch?.id;
 }
 
 /** Returns true if a server has our request and still gossips, which usually means that it waits for its disk. */
