@@ -9,7 +9,7 @@
  * they serve, what a version contains and which hooks have passed come from the model. `model/commands/incidents.ts` checks the
  * same rules, with exact results, on a cluster without faults.
  */
-import { trusts } from "../../model/configuration.ts";
+import { serves, trusts } from "../../model/configuration.ts";
 import { type Fact, imageOf, isOlder, isSame, newestOf, type Version } from "../../model/facts.ts";
 import { allowsDeletion, hasSaved, statementsOf } from "../../model/records.ts";
 import { isSameRelease, ownFilesOf } from "../../model/releases.ts";
@@ -233,8 +233,9 @@ export function undone({ model }: CheckedRun): Invariant {
           getOrCreate(passedAt, locationKey(fact.host, fact.path, fact.image), model.env.now);
     },
     onConverged(healthy) {
-      const names = healthy.map(({ name }) => name);
       for (const { host, path, build, survey } of rolledBack) {
+        // A server whose configuration no longer has the path keeps its files, but neither receives nor relays versions.
+        const names = healthy.map(({ name }) => name).filter((name) => serves(model.config(name), path));
         // A server belongs to the cluster only while peer files lead from it to a server that the command has used.
         const cluster = new Set(survey.responding.filter((name) => names.includes(name)));
         for (const name of cluster) {
