@@ -17,7 +17,7 @@ export function assertInvariants({ services }: NodeState, work: OutstandingWork)
       (action === null && waiting.length === 0) ||
         op !== null ||
         wakeAt !== null ||
-        (action?.step.kind === "persist" && isSaving),
+        ((action?.step.kind === "persist" || action?.step.kind === "record") && isSaving),
       "a unit with requests waits for a command, a timer or the disk",
     );
   }

@@ -79,7 +79,12 @@ export function runServices(node: NodeState): void {
   services.file = "saving";
   const starting = Array.from(services.starting, ([unit, invocation]) => ({ unit, invocation }));
   const state = { joining: services.join !== null && !services.join.isEnding, starting };
-  requestDisk(node, { kind: "save", what: "save_services" }, { kind: "save_services", state });
+  const paced = Array.from(services.pacedStarts, ([unit, times]) => ({ unit, times }));
+  requestDisk(
+    node,
+    { kind: "save", what: "save_services" },
+    { kind: "save_services", state: paced.length > 0 ? { ...state, paced } : state },
+  );
 }
 
 export function handleServicesSaved({ services }: NodeState, succeeded: boolean): void {
@@ -165,10 +170,11 @@ export function reviewServices(node: NodeState): void {
   }
   // The settings decide, because a base directory may be out of service for a moment between the reset and the start.
   const { everywhere, directories } = config.settings;
-  for (const name of services.starting.keys()) {
+  for (const name of [...services.starting.keys(), ...services.pacedStarts.keys()]) {
     const isListed = [everywhere, ...directories.values()].some(({ after }) =>
       after?.units?.some(({ unit }) => unit === name),
     );
     if (!isListed && services.starting.delete(name)) markServicesChanged(services);
+    if (!isListed && services.pacedStarts.delete(name)) markServicesChanged(services);
   }
 }

@@ -9,6 +9,7 @@
  * unit look stopped, and `reload` must not start a stopped unit, so the intent to start is on the disk before the reset.
  *
  * An older polkit rule permits only the listed verb. A refused reset therefore changes nothing but the pace of our starts.
+ * Each such start is on the disk before it runs, because systemd still counts it after a restart of this server.
  */
 import type { SystemctlRequest, SystemctlResult, UnitStatus } from "../../../boundary/systemd.ts";
 import { registerOperation } from "../../../boundary/pending-operations.ts";
@@ -97,10 +98,11 @@ export function advanceAction(node: NodeState, unit: Unit, action: RunningAction
     return void node.effects.push({ kind: "end_hook", op: unit.op });
   }
   // If the write has failed, the unit is still started: that matters more than surviving a crash at this moment.
-  if (step.kind === "persist" && (node.services.file === "saved" || node.services.file === "failed"))
-    return resetUnit(context, step);
+  const isWritten = node.services.file === "saved" || node.services.file === "failed";
+  if (step.kind === "persist" && isWritten) return resetUnit(context, step);
+  if (step.kind === "record" && isWritten) return startUnit(context, step, false);
   if (unit.wakeAt === null || node.now.mono < unit.wakeAt) return;
-  if (step.kind === "pace") startUnit(context, step, false);
+  if (step.kind === "pace") recordStart(context, step);
   else runSystemctl(node, unit, "show");
 }
 
@@ -120,9 +122,12 @@ export function handleActionResult(
       return status === null ? reloadUnit(context, null) : inspectForReload(context, step, status);
     case "persist":
     case "pace":
+    case "record":
       return; // These steps run no command.
     case "reset":
       if (result.kind === "ok") unit.starts = [];
+      if (result.kind === "ok" && node.services.pacedStarts.delete(unit.name))
+        markServicesChanged(node.services);
       if (result.isDenied !== true) return startUnit(context, step, result.kind === "ok");
       action.denied.push("reset-failed");
       return paceStart(context, step);
@@ -214,14 +219,33 @@ function paceStart(context: Context, { command, before }: PlannedStart): void {
   // One start is left for systemd or an operator, whose starts we do not see. Our previous process may have used all of them.
   const oldest = unit.starts.at(-Math.max(1, burst - 1)) ?? node.runtime.startedAt;
   const delayMs = oldest + intervalMs + TRANSITION_POLL_MS - node.now.mono;
-  if (intervalMs === 0 || delayMs <= 0) return startUnit(context, { command, before }, false);
+  if (intervalMs === 0) return startUnit(context, { command, before }, false);
+  if (delayMs <= 0) return recordStart(context, { command, before });
   if (delayMs <= action.timeoutMs) {
     action.step = { kind: "pace", command, before };
     return waitFor(context, delayMs);
   }
-  if (unit.starts.filter((at) => node.now.mono - at <= intervalMs).length < burst)
-    return startUnit(context, { command, before }, false);
+  if (countRecentStarts(context, intervalMs) < burst) return recordStart(context, { command, before });
   failAction(context, { kind: "refused", how: "it would exceed the start limit", output: "" }, before);
+}
+
+/** The wall clock can jump, so it counts only while the starts of an earlier process may be within the interval. */
+function countRecentStarts({ node: { now, runtime, services }, unit }: Context, intervalMs: number): number {
+  const own = unit.starts.filter((at) => now.mono - at <= intervalMs).length;
+  if (now.mono - runtime.startedAt > intervalMs) return own;
+  const recorded = services.pacedStarts.get(unit.name) ?? [];
+  return Math.max(own, recorded.filter((at) => now.wall - at <= intervalMs + TRANSITION_POLL_MS).length);
+}
+
+function recordStart(
+  { node: { now, services }, unit, action }: Context,
+  { command, before }: PlannedStart,
+): void {
+  const times = [...(services.pacedStarts.get(unit.name) ?? []), Math.floor(now.wall)];
+  services.pacedStarts.set(unit.name, times.slice(-(before?.startLimit?.burst ?? 1)));
+  markServicesChanged(services);
+  action.step = { kind: "record", command, before };
+  unit.wakeAt = null;
 }
 
 function startUnit(

@@ -10,11 +10,13 @@ export type ServicesState = {
   readonly units: Map<string, Unit>;
   /** The units that this server owes a start, with the invocation that failed. `reset-failed` makes them look stopped. */
   readonly starting: Map<string, string>;
+  /** By unit, the wall-clock times of our latest starts without a reset. Unlike `Unit.starts`, they include earlier processes. */
+  readonly pacedStarts: Map<string, readonly number[]>;
   /** Null once `/caught-up` no longer depends on hooks and services. */
   join: Join | null;
   /** True if the catch-up began without data. A deletion during the catch-up does not make a server new. */
   isNew: boolean;
-  /** Whether `starting` and `join` are on the disk. An `outdated` write is in flight, but is missing a later change. */
+  /** Whether `starting`, `pacedStarts` and `join` are on the disk. An `outdated` write is in flight, but is missing a later change. */
   file: "saved" | "changed" | "saving" | "outdated" | "failed";
 };
 
@@ -85,8 +87,8 @@ export type ActionStep =
       readonly since: MonoMs;
       readonly upSince: MonoMs | null;
     }
-  /** Waiting for `starting` to reach the disk, for `reset-failed`, or for the start limit. */
-  | ({ readonly kind: "persist" | "reset" | "pace" } & PlannedStart)
+  /** Waiting for `starting` to reach the disk, for `reset-failed`, for the start limit, or for `pacedStarts` to reach the disk. */
+  | ({ readonly kind: "persist" | "reset" | "pace" | "record" } & PlannedStart)
   | ({ readonly kind: "command"; readonly command: UnitCommand } & ExpectedRun)
   | ({ readonly kind: "settle"; readonly until: MonoMs } & ExpectedRun)
   /** Querying the unit after a command has failed. */
@@ -97,11 +99,22 @@ export type ActionStep =
 export type ServicesOperation = { readonly kind: "systemctl"; readonly unit: string };
 
 export function createServicesState(): ServicesState {
-  return { units: new Map(), starting: new Map(), join: null, isNew: false, file: "saved" };
+  return {
+    units: new Map(),
+    starting: new Map(),
+    pacedStarts: new Map(),
+    join: null,
+    isNew: false,
+    file: "saved",
+  };
 }
 
-export function restoreServices(state: ServicesState, { joining, starting }: PersistedServices): void {
+export function restoreServices(
+  state: ServicesState,
+  { joining, starting, paced = [] }: PersistedServices,
+): void {
   for (const { unit, invocation } of starting) state.starting.set(unit, invocation);
+  for (const { unit, times } of paced) state.pacedStarts.set(unit, times);
   if (joining) state.join = { ended: new Set(), awaited: null };
 }
 
@@ -109,7 +122,7 @@ export function noteEndedHook({ join }: ServicesState, path: VPath): void {
   join?.ended.add(path);
 }
 
-/** Schedules a write of `starting` and `join`. */
+/** Schedules a write of `starting`, `pacedStarts` and `join`. */
 export function markServicesChanged(state: ServicesState): void {
   state.file = state.file === "saving" || state.file === "outdated" ? "outdated" : "changed";
 }

@@ -148,8 +148,8 @@ done save_services reset-failed; done start-unit; failed
   problem: hooks of /site/a: the `after` hook failed for 00000000: reload of app.service: the service did not stay up: app.service was failed (Result: exit-code). To see its log, run `journalctl -u app.service -n 50` on the server; deploy a corrected version, or fix the server and run `ciruela release retry`
 
 # restarts with an older polkit rule, and names the missing permission in an error
-serving restart=app.service; deploy; done show; fail reset-failed denied; done restart; settle invocation=new; done put_mark
-put a C@2; failed; fail reset-failed denied; fail restart io "Job for app.service failed."; failed
+serving restart=app.service; deploy; done show; fail reset-failed denied; done save_services; done restart; settle invocation=new; done put_mark
+put a C@2; failed; fail reset-failed denied; done save_services; fail restart io "Job for app.service failed."; failed
 ----
   systemctl reset-failed app.service
   systemctl restart app.service
@@ -161,7 +161,7 @@ put a C@2; failed; fail reset-failed denied; fail restart io "Job for app.servic
   problem: hooks of /site/a: the `after` hook failed for 00000000: restart of app.service: exit code 1: polkit does not allow "reset-failed app.service": run `ciruela setup`, or update the rule by hand; app.service was failed (Result: exit-code). To see its log, run `journalctl -u app.service -n 50` on the server; deploy a corrected version, or fix the server and run `ciruela release retry`
 
 # names both missing permissions if a reloaded service has failed
-serving reload=app.service; deploy; failed; done save_services; fail reset-failed denied; fail start-unit denied "Access denied"; failed
+serving reload=app.service; deploy; failed; done save_services; fail reset-failed denied; done save_services; fail start-unit denied "Access denied"; failed
 ----
   systemctl reset-failed app.service
   systemctl start app.service
@@ -169,21 +169,23 @@ serving reload=app.service; deploy; failed; done save_services; fail reset-faile
   problem: hooks of /site/a: the `after` hook failed for 00000000: reload of app.service: exit code 1: polkit does not allow "reset-failed app.service" and "start app.service": run `ciruela setup`, or update the rule by hand; app.service was failed (Result: exit-code). To see its log, run `journalctl -u app.service -n 50` on the server; deploy a corrected version, or fix the server and run `ciruela release retry`
 
 # paces restarts below the start limit if it cannot reset the count
-define once: done show; fail reset-failed denied; done restart show put_mark
+define once: done show; fail reset-failed denied; done save_services; done restart show put_mark
 serving restart=app.service settleMs=0; watch restart; put a B@0; once; put a C@2; once; put a D@4; once; put a E@6; once
-put a F@8; done show; fail reset-failed denied; wait 11s
+watch restart save_services; put a F@8; done show; fail reset-failed denied; wait 11s; done save_services
 ----
   systemctl restart app.service (4 times)
-  after 11s: systemctl restart app.service
+  after 11s: disk save_services
+  systemctl restart app.service
 
-# waits for the start limit's interval after its own start, because it has forgotten its earlier restarts
-has a A@-1; start restart=app.service; wait 1s; done read_marks show; watch restart; deploy; done show; fail reset-failed denied; wait 11s
+# waits for the start limit's interval after its own start, because its previous process may have used the limit
+has a A@-1; start restart=app.service; wait 1s; done read_marks show; watch restart save_services; deploy; done show; fail reset-failed denied; wait 11s; done save_services
 ----
-  after 10s: systemctl restart app.service
+  after 10s: disk save_services
+  systemctl restart app.service
 
 # refuses a restart that would exceed a long start limit
 define once: done show startLimit={burst=1 intervalMs=1d}; fail reset-failed denied
-serving restart=app.service settleMs=0; deploy; once; done restart show put_mark; put a C@2; once
+serving restart=app.service settleMs=0; deploy; once; done save_services; done restart show put_mark; put a C@2; once
 ----
   systemctl reset-failed app.service
   systemctl restart app.service
