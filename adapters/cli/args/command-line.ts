@@ -318,7 +318,10 @@ async function formatParseError(
   const candidates = options.filter(
     ({ long, hidden }) => typedPrefix !== undefined && long?.startsWith(typedPrefix) && !hidden,
   );
-  if (candidates.some(({ long }) => long === typedPrefix))
+  const named = candidates.find(({ long }) => long === typedPrefix);
+  if (named !== undefined && !named.required && !named.optional && first.includes(`${typedPrefix}=`))
+    return `${typedPrefix} takes no value; pass it alone, or omit it`;
+  if (named !== undefined)
     return `${message}; put it after the command, as in \`ciruela ${name} ${typedPrefix} ...\``;
   if (candidates.length > 0)
     return `${message}; did you mean ${candidates.map(({ long }) => long).join(" or ")}?`;
