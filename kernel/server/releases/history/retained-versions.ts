@@ -47,6 +47,7 @@ import {
   setRetainedVersions,
 } from "../../state/releases/history.ts";
 import type { DiskResult, OldTreeFate } from "../../../storage/disk-results.ts";
+import type { HookOutcome } from "../../../core/model/hook-report.ts";
 import { releaseIdOf } from "../../../core/model/release.ts";
 import { findLostRelease } from "../../records/lost-releases.ts";
 import { servedVersionAt, versionFor } from "../../state/path-state.ts";
@@ -75,10 +76,9 @@ export function retainReplaced(node: NodeState, download: Download, oldTree: Old
     const hasCanaryFailed = (canaryOf(node, path, committed)?.failed ?? null) !== null;
     const isTakenBack = hasCanaryFailed || (isRestore && isRollbackOf(pending, committed));
     const failure = hasAfterHookFailed(node, path, committed) ? ({ hasFailed: true } as const) : {};
-    // A running hook reports to `recordLateResult`, so that its success usually needs no second write.
-    const record = runningHookRecordOf(node, path, committed.image)
-      ? null
-      : liveHookRecordOf(node, path, committed.image);
+    // A running hook counts as pending until it reports to `recordLateResult`, because a restart would lose its result.
+    const record =
+      runningHookRecordOf(node, path, committed.image) ?? liveHookRecordOf(node, path, committed.image);
     const { stage } = pending;
     retain(node, path, { version: committed, directory, stage, isTakenBack, ...failure, ...record }, pending);
   }
@@ -169,12 +169,19 @@ function retain(
 /**
  * Records the result of an `after` hook that has ended after its version was replaced. If another build is live, the hook may have
  * tested that one, so its success proves nothing.
+ *
+ * @param outcome null if the hook was skipped
  */
-export function recordLateResult(node: NodeState, job: HookJob<"after">, succeeded: boolean): void {
+export function recordLateResult(node: NodeState, job: HookJob<"after">, outcome: HookOutcome | null): void {
   const { path, image } = job;
+  const succeeded = outcome === null || outcome.kind === "ok";
   const retained = retainedAt(node.history, path).find(({ version }) => version.image === image);
-  if (retained?.isTakenBack !== false || (succeeded && isBuildLive(node, path, retained.version))) return;
-  storeRetained(node, path, { ...retained, ...(!succeeded && { hasFailed: true }), ...hookRecordOf(job) });
+  if (retained?.isTakenBack !== false) return;
+  const { passed, ...withoutRecord } = retained;
+  if (!succeeded || !isBuildLive(node, path, retained.version))
+    storeRetained(node, path, { ...retained, ...(!succeeded && { hasFailed: true }), ...hookRecordOf(job) });
+  else if (outcome !== null && passed !== undefined && retained.hasFailed !== true)
+    storeRetained(node, path, withoutRecord);
 }
 
 /** Returns true if the live version has the build of `version`, perhaps with added assets or changes to files. */

@@ -57,7 +57,7 @@ function finishAfterHook(node: NodeState, job: HookJob<"after">, outcome: HookOu
     isSameOrResigned(committed, before.failed ?? job) && (before.failed?.timestamp ?? 0) > timestamp;
   const keepsFailure = isRepair || isLaterFailure;
   noteEndedHook(node.services, path);
-  if (!isRepair) recordLateResult(node, job, succeeded);
+  if (!isRepair) recordLateResult(node, job, outcome);
   if (outcome !== null) {
     const report = hookReportOf(node, path, image) ?? EMPTY_HOOK_REPORT;
     const { how, output } = succeeded ? HOOK_SUCCESS : outcome;
