@@ -206,7 +206,7 @@ test.each([
   [
     "the voters abstain",
     { reply: (_, { kind }) => kind === "read" && { result: { kind: "none" } } },
-    { kind: "busy" },
+    { kind: "no_majority", missing: [{ cause: "abstains" }, { cause: "abstains" }] },
     800,
   ],
 ])("responds as soon as the outcome of a change is settled: %s", (_, options, outcome, ms) => {
