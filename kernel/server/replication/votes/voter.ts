@@ -19,7 +19,12 @@ import {
   type PathReading,
 } from "../../../core/wire/messages/vote-types.ts";
 import { uploadPayload } from "../../../signatures/payload.ts";
-import { isPeerListComplete, isSelfListed, listedEntriesOf } from "../../cluster/membership/roster.ts";
+import {
+  isPeerListComplete,
+  isSelfListed,
+  isWithdrawn,
+  listedEntriesOf,
+} from "../../cluster/membership/roster.ts";
 import { peerAddressOf, requestPage } from "../../state/network-effects.ts";
 import { logEvent, type NodeState } from "../../state/node-state.ts";
 import {
@@ -42,7 +47,13 @@ import {
   seatsOf,
 } from "./epoch-order.ts";
 import { holdsVersion, isFetching, hasMissingImages } from "./unbacked-records.ts";
-import { hasMorePeersThanSeats, listedMachinesOf, voterCountOf, wantedListOf } from "./voter-list.ts";
+import {
+  hasMorePeersThanSeats,
+  listedMachinesOf,
+  machineAt,
+  voterCountOf,
+  wantedListOf,
+} from "./voter-list.ts";
 
 const NO_RESULT: VoteResult = { kind: "none" };
 
@@ -198,13 +209,23 @@ function statusOf(
     hostname: node.config.hostname,
     isFetching: isFetching(node, directory),
     voterCount: voterCountOf(node, directory),
-    listed: machines.filter((machine) => listed.has(machine)),
+    listed: machines.filter((machine) => listed.has(machine) || isListedVoter(node, directory, machine)),
     held: held.map(({ path }) => path),
     isListComplete: isPeerListComplete(node) && !mayListVoter,
     isProvisional: directory.stored.epoch?.isManual !== true && directory.records.size === 0,
     ...(isHandoverToOne(epoch) && { supportsDissolution: supportsDissolution(node, directory) }),
   };
   return { kind: "status", listedAs, member };
+}
+
+/** A voter that does not serve the directory may only be reloading, so it counts as listed until the operator removes it. */
+function isListedVoter(node: NodeState, directory: LoadedVotes, machine: MachineId): boolean {
+  return (
+    isAmong(directory.stored.epoch?.members ?? [], { machine }) &&
+    listedEntriesOf(node).some(
+      (entry) => !isWithdrawn(node, entry) && machineAt(node, directory, entry) === machine,
+    )
+  );
 }
 
 /** The only member of a list decides on its dissolution before it has joined. */
