@@ -28,7 +28,11 @@ export function setPeers(cluster: SimulatedCluster, name: string, listed: NodeSp
   const peers = listed.filter((peer) => peer.name !== UNRESOLVABLE_NAME);
   const spec = cluster.nodes.get(name);
   if (spec === undefined) return false;
-  recordPeers(cluster, { ...spec, hasUnresolvedName: peers.length < listed.length }, peers);
+  recordPeers(
+    cluster,
+    { ...spec, hasUnresolvedName: peers.length < listed.length, unresolvedPeers: [] },
+    peers,
+  );
   cluster.world.host(name)?.feed(resolvePeers(cluster, name));
   return true;
 }

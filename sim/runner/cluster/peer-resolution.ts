@@ -18,6 +18,7 @@ export function resolvePeers({ script, model, dnsCaches }: SimulatedCluster, hos
     listedAddress = ownAddress,
     isOld,
     hasUnresolvedName = false,
+    unresolvedPeers = [],
   } = model.config(host);
   const failure = (name: string) =>
     ({
@@ -25,8 +26,11 @@ export function resolvePeers({ script, model, dnsCaches }: SimulatedCluster, hos
       isPartial: true,
       unresolved: [name],
     }) as const;
+  // A name that has stopped resolving is still in the file when the server starts again.
+  const failing = unresolvedPeers.find((name) => !peers.some((peer) => peer.name === name));
+  const unresolved = hasUnresolvedName ? UNRESOLVABLE_NAME : failing;
   if (script.cluster.hasDnsName !== true)
-    return { kind: "peers_resolved", peers, ...(hasUnresolvedName ? failure(UNRESOLVABLE_NAME) : {}) };
+    return { kind: "peers_resolved", peers, ...(unresolved === undefined ? {} : failure(unresolved)) };
   const [cache, now] = [
     getOrCreate(dnsCaches, host, () => new Map()),
     (model.env.now() / MILLISECOND) as MonoMs,
