@@ -38,6 +38,13 @@ type ServerAuthState = {
   readonly authenticated: Set<string>;
   /** The authenticated addresses that a reload has discarded. */
   readonly forgotten: Set<string>;
+  /** The challenges that the server has sent, as `ADDRESS NONCE`. */
+  readonly challenges: Set<string>;
+  /**
+   * The processes that have responded to a challenge through its address, as `ADDRESS RUN`. Whoever forwards both directions
+   * is indistinguishable from a NAT gateway.
+   */
+  readonly reached: Set<string>;
   /** True if the server has sent a TLS request to a peer since it started. */
   hasQueriedPeer: boolean;
   /**
@@ -77,7 +84,7 @@ export function createClusterAuthChecker({
     };
     if (origin === undefined) return fail("that no server encrypted");
     const isExcused = (): boolean => exemptions.excuse("compromised_server", isHostile(origin.host));
-    if (machineAt(origin.address) !== machineAt(from))
+    if (machineAt(origin.address) !== machineAt(from) && !state.reached.has(`${from} ${seal.run}`))
       return fail(`of ${origin.host} that arrived from ${from}`);
     if (origin.at < state.startedAt) return fail(`that ${origin.host} sent before ${host} started`);
     // A datagram that does not name its receiver may be accepted by any server. The sender omits the name until it
@@ -107,6 +114,8 @@ export function createClusterAuthChecker({
       exemptions.excuse("reload_forgets_peers", state.forgotten.has(from));
       return event;
     }
+    if (state.challenges.has(`${from} ${nonceInEnvelope(bytes, RESPONSE_FLAG)}`))
+      state.reached.add(`${from} ${seal.run}`);
     const packet = packetInEnvelope(bytes);
     if (packet === null) return { kind: "datagram_unopened", from };
     checkEncryptedDatagram(host, state, from, seal, ((bytes[0] ?? 0) & RECEIVER_FLAG) !== 0);
@@ -123,6 +132,8 @@ export function createClusterAuthChecker({
         listed: new Set(),
         authenticated: new Set(),
         forgotten: new Set(),
+        challenges: new Set(),
+        reached: new Set(),
         hasQueriedPeer: false,
         hasSeenOtherMode: false,
         proofs: new Map(),
@@ -220,6 +231,8 @@ function unwrapEffect(host: string, state: ServerAuthState, effect: Effect): rea
   if (!isEncrypted && (state.security.mode === "closed" || state.authenticated.has(to)))
     throw new Violation("spoke_plainly", `${host} attempted an unencrypted ${effect.kind} to ${to}`);
   if (effect.kind !== "send_datagram" || !isEncrypted) return [effect];
+  const challenge = nonceInEnvelope(effect.bytes, CHALLENGE_FLAG);
+  if (challenge !== null) state.challenges.add(`${to} ${challenge}`);
   const packet = packetInEnvelope(effect.bytes);
   return packet === null ? [] : [{ kind: "send_datagram", to: effect.to, bytes: packet }];
 }
@@ -233,10 +246,21 @@ function machineAt(address: string): string {
 }
 
 const NUMBER_FLAGS = 3; // two flag bits, each indicating an 8-byte number
+const CHALLENGE_FLAG = 1;
+const RESPONSE_FLAG = 2;
 const NUMBER_BYTES = 8;
 const RECEIVER_FLAG = 4; // both the flag bit and the byte length of the receiver field
 const KEY_ID_BYTES = 4;
 const KEYS_MAX = 8;
+
+function nonceInEnvelope(
+  envelope: Uint8Array,
+  flag: typeof CHALLENGE_FLAG | typeof RESPONSE_FLAG,
+): string | null {
+  const flags = envelope[0] ?? 0;
+  const at = 1 + (flag === RESPONSE_FLAG ? NUMBER_BYTES * (flags & CHALLENGE_FLAG) : 0);
+  return (flags & flag) === 0 ? null : envelope.subarray(at, at + NUMBER_BYTES).join();
+}
 
 /**
  * Returns the packet inside an envelope, after the flags, numbers, receiver and key IDs. Returns null if there is no
