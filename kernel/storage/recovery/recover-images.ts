@@ -10,7 +10,7 @@ import { unlessRefused } from "../io/storage-error.ts";
 import type { FileName, FileStat, Handle, StorageRoutine } from "../io/syscall-types.ts";
 import { barrier, statIfPresent, unlessMounted, checkpoint, sync, unless, orElse } from "../io/syscalls.ts";
 import { recordCommit, preserveUnlessImage, reclaimStage } from "../commit/commit.ts";
-import { hasRecordedTime } from "../database/replay-protection.ts";
+import { hasRecordedTime, raiseFloor } from "../database/replay-protection.ts";
 import { usingIndex } from "../database/index-file.ts";
 import type { StoredUploadRecord } from "../database/state-files.ts";
 import { directoriesBelowRoot, foreignName, stageName, stateFile, statePathOf } from "../io/on-disk-names.ts";
@@ -24,7 +24,15 @@ import { foreignTreeProblem } from "./startup-checks.ts";
 import { isDeleted } from "./find-deleted-trees.ts";
 import { hasAssignedTime } from "../commit/foreign-content.ts";
 import { usingBaseAt } from "../io/base-directory.ts";
-import { attachTree, type Base, liveTree, locateTree, statTree, syncBase } from "../io/trees.ts";
+import {
+  attachTree,
+  type Base,
+  directoriesOf,
+  liveTree,
+  locateTree,
+  statTree,
+  syncBase,
+} from "../io/trees.ts";
 import { listForeignTrees, sweepBase } from "./leftover-cleanup.ts";
 
 const DOT_NAME_MESSAGE =
@@ -157,6 +165,8 @@ export function* recoverImage(
     const status = yield* statTree(base, liveTree(name));
     missing = record.committed !== null && status?.kind !== "directory";
     isOther = isOtherTree(record, status, recovery.needsExactTimes);
+    if (isOther && !missing && status !== null && hasAssignedTime(status))
+      isOther = !(yield* orElse(false, restoreLostFloor(recovery, base, states, record, status)));
     // Loading an index is expensive, so only a modified tree or an interrupted repair is examined.
     const isModified = isOther || (record.treeTime !== null && status !== null && !hasAssignedTime(status));
     const image = record.committed?.image;
@@ -182,6 +192,34 @@ function isOtherTree(record: PathRecords, status: FileStat | null, isExact: bool
   const version = versionOf(committed);
   if (published === null || version === null) return false;
   return published.image !== version.image && compareVersions(published, version) > 0;
+}
+
+/**
+ * A commit renames its floor and its state file before one flush, so a power failure may keep only the state file. The old floor
+ * would then make the tree suspect at every start. Returns true if the tree has the committed image, and the floor now records it.
+ */
+function* restoreLostFloor(
+  { db }: RecoveryContext,
+  base: Base,
+  states: Handle,
+  record: PathRecords,
+  { modifiedMs }: FileStat,
+): StorageRoutine<boolean> {
+  const version = record.committed === null ? null : versionOf(record.committed);
+  if (version === null || record.published === null || compareVersions(version, record.published) <= 0)
+    return false;
+  const name = nameOf(record.path);
+  const { dir, entry } = yield* locateTree(base, liveTree(name));
+  const isSame = usingIndex(db, version.image, (index, directories) =>
+    isDurableImage(dir, entry, index, directories),
+  );
+  if ((yield* unlessRefused(isSame)) !== true) return false;
+  record.published = yield* raiseFloor(states, name, version, {
+    modifiedMs,
+    directories: directoriesOf(base),
+  });
+  yield* sync(states);
+  return true;
 }
 
 /** Returns true if a removal was interrupted after it wrote the tombstone but before it deleted the state file. */

@@ -9,6 +9,7 @@
  *   floor without state file or upload record   reported; the path is empty and rejects older versions
  *   unreadable floor, no tree                   not reported, so the image is not fetched again before the next startup
  *   state file, no tree                         reported as missing: a state file does not prove that the tree exists
+ *   state file newer than its floor             the floor is raised, if the tree has the image
  *   state file, tree with another mtime         reported as suspect: a backup was restored, or this is another disk
  *   corrupt file                                moved to a backup name, and reported
  *   unreferenced stage, trash or temporary      deleted (later, if large), unless it is a retained version (`database/retained-versions.ts`)
