@@ -69,8 +69,7 @@ export function lookUpCachedDigests(
   tree: IndexBody,
   { shelf, cached, observed, listed }: CacheLookupInput,
 ): DigestCacheLookup {
-  const { stamps, flags } = observed;
-  const runs = cached === null ? [] : observed.cached;
+  const { stamps, flags, cached: runs } = observed;
   const found = new Uint8Array(tree.entryCount).fill(1);
   for (const { before, after, count } of runs)
     if (cached !== null) copyDigests(cached.tree, before, count, tree, after);

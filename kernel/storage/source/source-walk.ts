@@ -140,10 +140,13 @@ export function* walkSource(
   const applied = exclusions === null ? {} : { exclusions: { rules: exclusions.rules, excluded } };
   const walked = { tree, observed, ...names, ...applied };
   if (shelf === undefined || !isWorthCaching(tree)) return walked;
-  const usable = cached?.tree.blockBytes === tree.blockBytes ? cached : null;
+  const usable =
+    cached?.tree.blockBytes === tree.blockBytes
+      ? { cached, observed }
+      : { cached: null, observed: { ...observed, cached: [] } };
   return {
     ...walked,
-    known: lookUpCachedDigests(tree, { shelf, cached: usable, observed, listed: state.listed }),
+    known: lookUpCachedDigests(tree, { shelf, ...usable, listed: state.listed }),
   };
 }
 

@@ -29,7 +29,7 @@ function formatNumber(value: number, unit = ""): string {
 }
 
 test.each([
-  ["Versions", "Blocks of 32 KiB", formatNumber(BLOCKS_MAX)],
+  ["Versions", "Blocks, of either size", formatNumber(BLOCKS_MAX)],
   ["Versions", "Entries (files, directories and links)", formatNumber(ENTRIES_MAX)],
   ["Versions", "Size of the index", formatNumber(INDEX_BYTES_MAX / MIB, "MiB")],
   ["Versions", "Directory depth", formatNumber(DEPTH_MAX)],

@@ -16,7 +16,7 @@ let rig: ClusterRig;
 let sources = 0;
 beforeAll(async () => {
   await build();
-  rig = await ClusterRig.create("127.0.47");
+  rig = await ClusterRig.create("127.0.49");
   for (const server of [1, 2]) {
     rig.configure(server, [1, 2]);
     writeFileSync(join(rig.configOf(server), "server.yaml"), "keep-versions: 3\nmtime-step: 1ms\n");

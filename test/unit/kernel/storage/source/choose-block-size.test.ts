@@ -7,7 +7,7 @@ import { chooseBlockSize } from "../../../../../kernel/storage/source/choose-blo
 const [SMALL, LARGE] = [32_768, 1_048_576];
 
 function choose(size, wanted) {
-  const builder = createBuilder("blake2b/256", SMALL);
+  const builder = createBuilder("blake2b/256", SMALL, true);
   addDirectory(builder, "/");
   addFile(builder, "weights", false, size);
   chooseBlockSize(builder, wanted);

@@ -194,7 +194,7 @@ test.each([
     const { tree, observed } = walkOf([size, 0, ...repeat(1_022, 1)]);
     observed.flags[1] = flag;
     const input = {
-      cached: { tree },
+      cached: null,
       listed,
       observed: { ...observed, cached: [{ before: 2, after: 2, count: 1_023 }] },
     };
