@@ -66,6 +66,8 @@ import { failRead, failWithReason } from "../output/failures.ts";
 import { READ_ACCESS_DENIED, formatReadError } from "../../client/read/read-errors.ts";
 import { mapConcurrently } from "../../client/connection/status-client.ts";
 import { printEntry } from "../output/entry-output.ts";
+import { NOT_COMPARED_NOTE } from "../output/entry-changes.ts";
+import { formatBlockSize } from "../../client/input/block-size.ts";
 
 const CONCURRENT_SERVERS_MAX = 8; // Maximum number of servers to read from concurrently. Each may send an index of several megabytes.
 /**
@@ -353,6 +355,18 @@ function printComparison(
       jsonObject("expected", { by: expected.name, image: expected.image }),
     );
   for (const row of rows) printRow(row, expected, signers, reporter);
+  const { reading } = rows.find(({ finding }) => hasUncomparedFiles(finding)) ?? {};
+  if (reading?.ok !== true) return;
+  const remedy = `; to compare them, add --block-size ${formatBlockSize(reading.index.blockBytes)}`;
+  reporter.note(`${NOT_COMPARED_NOTE}${expected?.isBuild === true ? remedy : ""}`);
+}
+
+function hasUncomparedFiles(finding: AuditFinding | null): boolean {
+  return (
+    finding !== null &&
+    "differences" in finding &&
+    finding.differences.some(({ kind }) => kind === "not_compared")
+  );
 }
 
 function noteIfPathMissing(path: VPath, rows: readonly AuditRow[], reporter: Reporter): void {

@@ -5,6 +5,9 @@ import { formatBytes, printable, textOfPath } from "../../client/report/text-for
 import type { Reporter } from "../../client/report/reporter.ts";
 import { type ChangeTotals, type EntryChange, CHANGE_LABELS } from "../../client/read/version-diff.ts";
 
+export const NOT_COMPARED_NOTE =
+  "note: the versions have different block sizes, so their equally long files above 32 KiB are not_compared, and may be identical";
+
 export function formatChangeTotals({ added, changed, removed, retained, bytes }: ChangeTotals): string {
   const kept = retained === undefined ? "" : `, ${retained} retained`;
   return `${added} added, ${changed} changed, ${removed} removed${kept}, ${formatBytes(bytes)}`;
@@ -28,6 +31,7 @@ export function entryChangeToJson({
 export function printEntryChanges(changes: readonly EntryChange[], reporter: Reporter): void {
   for (const change of changes)
     reporter.data(formatEntryChange(change), jsonObject("difference of diff", entryChangeToJson(change)));
+  if (changes.some(({ kind }) => kind === "not_compared")) reporter.note(NOT_COMPARED_NOTE);
 }
 
 /** Prints one line for each difference, without file sizes. */

@@ -455,7 +455,7 @@ export interface Diff {
   readonly from: string;
   readonly to: string;
   readonly changes: readonly {
-    /** A `retained` file has left the build but is still served. An `expired` one is no longer retained. */
+    /** A `retained` file has left the build but is still served. An `expired` one is no longer retained. `not_compared` files are equally long, but have different block sizes. */
     readonly kind:
       | "added"
       | "removed"
@@ -465,7 +465,7 @@ export interface Diff {
       | "target"
       | "retained"
       | "expired"
-      | "not compared";
+      | "not_compared";
     readonly path: string;
     /** The sizes in the two versions. A size is null where the entry is not a file. */
     readonly oldSize: number | null;

@@ -55,6 +55,7 @@ export async function previewSource(
       signal: command.access.signal,
       copyOutsideLinks: command.copyOutsideLinks,
       blockSize: command.blockSize,
+      cache: command.cache,
     }),
   );
   return previewUpload(

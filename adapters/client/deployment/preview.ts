@@ -29,6 +29,7 @@ import type { UploadSettings } from "../settings.ts";
 import { isAbsent } from "../../../kernel/client/update/read-base.ts";
 import { checkDiscardedChanges } from "../../../kernel/client/deployment/discarded-changes.ts";
 import { atPlace } from "../../../kernel/client/deployment/observe.ts";
+import { describeBlockSizeConflict } from "../report/notices/retain-messages.ts";
 
 const READ_TIMEOUT_MS = 30_000;
 
@@ -93,7 +94,10 @@ export async function previewDeployment(
   const obstacle = isKnown ? findObstacle(job, index, old) : null;
   const code = mode === "append" ? "already_exists" : "replace_doesnt_match_index";
   const conflict = obstacle === null || mode === "append_weak" ? null : { code, detail: obstacle };
-  const failure = predictFailure(command, job, facts, keys, plan) ?? conflict;
+  const { conflictingBlockBytes: size } = planned;
+  const sizeFailure =
+    size === undefined ? null : { code: "block_size_differs", detail: describeBlockSizeConflict(size) };
+  const failure = predictFailure(command, job, facts, keys, plan) ?? conflict ?? sizeFailure;
   const requiredKeys = Math.max(
     1,
     ...facts.up.map(({ settings }) => Number(settings.get(keyOf(path))?.["required-signatures"]) || 1),

@@ -29,6 +29,8 @@ type ScanOptions = {
   readonly signal?: AbortSignal | undefined;
   readonly copyOutsideLinks?: boolean | undefined;
   readonly blockSize?: BlockSize | null | undefined;
+  /** If true, the hashes that an upload has cached are used. The cache is not updated. */
+  readonly cache?: boolean | undefined;
 };
 
 /**
@@ -42,9 +44,9 @@ export async function scanDirectoryIndex(
   directory: string,
   reporter?: Reporter,
   wrap = (disk: Storage): Storage => disk,
-  { signal, copyOutsideLinks, blockSize }: ScanOptions = {},
+  { signal, copyOutsideLinks, blockSize, cache }: ScanOptions = {},
 ): Promise<Result<PackedIndex, "source">> {
-  const disk = await (await import("./source-storage.ts")).createSourceStorage(1, false, copyOutsideLinks);
+  const disk = await (await import("./source-storage.ts")).createSourceStorage(1, cache, copyOutsideLinks);
   const scan = createScan(directory as RootName, prescribedBytesOf(blockSize));
   return runScan(scan, wrap(disk), reporter, signal).finally(() => disk.close());
 }

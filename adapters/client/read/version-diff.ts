@@ -159,7 +159,7 @@ export const CHANGE_LABELS = {
   type: "type",
   mode: "mode",
   content: "content",
-  not_compared: "not compared",
+  not_compared: "not_compared",
   target: "target",
   retained: "retained",
   expired: "expired",

@@ -248,7 +248,7 @@ export const SOURCE_REASONS = {
   unsupported: ["the source has more entries than an index can hold", "split it into several directories"],
   index_too_large: [
     "the source exceeds the maximum size or file count of a version",
-    "remove the largest files, or split the source into several directories",
+    "omit `--block-size 32KiB` if you have set it, remove the largest files, or split the source into several directories",
   ],
   too_many_open: ["the client has too many open files", "raise the open file limit (`ulimit -n`)"],
   io: [

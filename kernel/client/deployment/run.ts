@@ -294,6 +294,8 @@ export type BuildPreview = {
   readonly interim: IndexBody | null;
   readonly next: IndexBody;
   readonly job: UploadJob | RefusedOutcome;
+  /** The current version's block size, if `retain` would fail because the build has another one. */
+  readonly conflictingBlockBytes?: number;
 };
 
 /** Plans the deployment of a build as `runDeployment` does, and signs nothing. */
@@ -322,13 +324,15 @@ export function* previewBuild(
   };
   const verified = (yield* atPlace(target, readVerifiedBase(run, view?.responding ?? []))) ?? current;
   const base = verified.ok && !retention.dropsRetained ? verified : null;
-  const { plan, notices } = planRetainedImages(
+  const { plan, notices, cause } = planRetainedImages(
     settings,
     ownTreeOf(build),
     base,
     missing?.servers ?? view?.responding ?? [],
     yield* wallTime(run),
   );
+  if (base !== null && cause === "block_size")
+    return { current, job, interim: null, next: build, conflictingBlockBytes: base.index.blockBytes };
   for (const notice of notices) host.notify(target, notice);
   return { current, job, interim: plan.interim, next: plan.next };
 }

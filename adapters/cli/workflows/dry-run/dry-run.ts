@@ -66,6 +66,7 @@ export async function previewSync(command: SyncCommand, reporter: Reporter): Pro
       const scanned = await scanDirectoryIndex(job.source, reporter, session.storage, {
         copyOutsideLinks: command.copyOutsideLinks,
         blockSize: command.blockSize,
+        cache: command.cache,
       });
       if (!scanned.ok) return reporter.fail("source", scanned.detail, EXIT.destination);
       sourceIndex = await markIndex(marker.value, job.source, scanned.value);
@@ -145,7 +146,7 @@ async function previewUpload(
     const message = `the upload would fail: ${failure.detail}`;
     printWarning(reporter, { reason: "would_fail", cause: failure.code, message, cluster: name, path });
   }
-  if (old !== null && commonBlockBytes(old, index) === null) {
+  if (failure === null && old !== null && commonBlockBytes(old, index) === null) {
     const message = describeBlockSizeChange(path, index.blockBytes);
     printWarning(reporter, { reason: "block_size_changed", message, cluster: name, path });
   }

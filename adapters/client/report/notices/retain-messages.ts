@@ -183,13 +183,11 @@ export function describeRetainFailure(
         "superseded",
         `${name}: nothing was deployed, because the current version is ${result.current ?? "missing"}, and not the expected one`,
       ];
-    case "block_size": {
-      const size = formatBlockSize(result.blockBytes);
+    case "block_size":
       return [
         "block_size_differs",
-        `${name}: nothing was uploaded, because --retain cannot combine this build with the current version, whose block size is ${size}: deploy the build with --block-size ${size}, or change the size with --drop-retained`,
+        `${name}: nothing was uploaded, because ${describeBlockSizeConflict(result.blockBytes)}`,
       ];
-    }
     case "unreadable": {
       const { code } = result.error;
       const advice =
@@ -213,4 +211,9 @@ export function describeRetainFailure(
     default:
       return unreachable(result);
   }
+}
+
+export function describeBlockSizeConflict(currentBlockBytes: number): string {
+  const size = formatBlockSize(currentBlockBytes);
+  return `--retain cannot combine this build with the current version, whose block size is ${size}: deploy the build with --block-size ${size}, or change the size with --drop-retained`;
 }

@@ -97,7 +97,7 @@ export function warningOf(report: WarningReport): Warning {
     }
     case "low_space": {
       const { type: reason, cluster, path, host, freeBytes, servers, bytes } = report;
-      const others = servers > 1 ? `, and ${servers} servers in all have too little` : "";
+      const others = servers > 1 ? ` (the least of ${servers} such servers)` : "";
       const message = `the source of ${printable(path)} has ${formatBytes(bytes)}, but ${host} has only ${formatBytes(freeBytes)} free${others}: a server rejects the version unless it already has enough of its files`;
       return { reason, message, cluster, path, host };
     }
@@ -130,7 +130,7 @@ export function warningOf(report: WarningReport): Warning {
 
 export function describeBlockSizeChange(path: string, blockBytes: number): string {
   const other = formatBlockSize(blockBytes === BLOCK_BYTES ? LARGE_BLOCK_BYTES : BLOCK_BYTES);
-  return `the block size of ${printable(path)} changes from ${other} to ${formatBlockSize(blockBytes)}, so every file above 32 KiB is transferred and stored again; to keep one size, set block-size in the target or use --block-size`;
+  return `the block size of ${printable(path)} changes from ${other} to ${formatBlockSize(blockBytes)}, so every file above 32 KiB is transferred and stored again; if that is not intended, sync the files with --block-size ${other}`;
 }
 
 function formatIsoTime(ms: number): string {

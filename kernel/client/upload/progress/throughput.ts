@@ -34,8 +34,8 @@ export function bytesPerSecond({ samples }: ThroughputMeter): number {
 }
 
 /**
- * Estimates the time left. Returns null if the transfer is stalled, if every byte has already been sent once, or if
- * the servers report no progress yet.
+ * Estimates the time left. Returns null if the transfer is stalled, if the servers report no progress yet, or if every byte
+ * has been sent once and nothing else is known.
  *
  * @param percentDone the percentage of new data that the servers have, if known. For an update, most of the image is never
  *   sent.
@@ -47,11 +47,12 @@ export function estimateRemainingMs(
 ): number | null {
   const rate = bytesPerSecond(meter);
   const last = meter.samples.at(-1);
-  if (last === undefined || rate === 0 || last.bytes >= bytesTotal) return null;
-  const wholeImageMs = ((bytesTotal - last.bytes) * 1_000) / rate;
-  if (percentDone === null) return Math.ceil(wholeImageMs);
-  if (percentDone === 0 || percentDone === 100) return null;
+  if (last === undefined || rate === 0 || percentDone === 0 || percentDone === 100) return null;
   // Extrapolate from the elapsed time, not from the rate: once a delta is sent, the rate falls while the servers advance.
   const elapsedMs = last.at - (meter.startedAt ?? last.at);
-  return Math.ceil(Math.min(wholeImageMs, (elapsedMs * (100 - percentDone)) / percentDone));
+  const serversMs = percentDone === null ? Infinity : (elapsedMs * (100 - percentDone)) / percentDone;
+  // At first the servers' reports lag too far behind. Later they decide, because each server needs more than the client's share.
+  if (percentDone !== null && elapsedMs >= WINDOW_MS) return Math.ceil(serversMs);
+  if (last.bytes >= bytesTotal) return null;
+  return Math.ceil(Math.min(serversMs, ((bytesTotal - last.bytes) * 1_000) / rate));
 }

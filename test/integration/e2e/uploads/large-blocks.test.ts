@@ -104,11 +104,17 @@ test("a change of size is reported, links small files, and leaves large files un
   const before = inodeOf();
   const refused = await sync("resized", files, ...LARGE, "--retain", "*.js");
   expect(reasonsOf(refused)).toContain("block_size_differs");
+  expect(
+    parseJsonRows(await sync("resized", files, ...LARGE, "--retain", "*.js", "--dry-run")),
+  ).toContainEqual(expect.objectContaining({ reason: "would_fail", cause: "block_size_differs" }));
   expect(reasonsOf(await succeeds(sync("resized", files, ...LARGE, "--dry-run")))).toContain(
     "block_size_changed",
   );
   expect(reasonsOf(await succeeds(sync("resized", files, ...LARGE)))).toContain("block_size_changed");
   expect(inodeOf()).toBe(before);
+  const audit = ["audit", "-d", "/site/resized", "--local", sourceOf(files), "-t", "5s", rig.addressOf(1)];
+  expect((await rig.client(audit)).stderr).toContain("add --block-size 1MiB");
+  await succeeds(rig.client([...audit, ...LARGE]));
   const rows = parseJsonRows(await rig.client(["diff", "--json", "-d", "/site/resized", rig.addressOf(1)]));
   expect(rows.filter(({ type }) => type === "difference")).toMatchObject([
     { kind: "not_compared", path: "/weights" },

@@ -24,3 +24,10 @@ test("the estimate for an update does not grow when the client has sent the delt
     recordThroughputSample(meter, 100_000 + second, (second * 1_000) as MonoMs);
   expect(estimateRemainingMs(meter, 1_000_000_000, 50)).toBe(10_000);
 });
+
+test("the estimate follows servers that are slower than the client", () => {
+  const meter = createThroughputMeter();
+  for (let second = 0; second <= 10; second++)
+    recordThroughputSample(meter, second * 3_000, (second * 1_000) as MonoMs);
+  expect([40_000, 30_000].map((total) => estimateRemainingMs(meter, total, 25))).toEqual([30_000, 30_000]);
+});
