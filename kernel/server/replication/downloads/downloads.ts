@@ -47,6 +47,7 @@ import {
   type VPath,
   parentOf,
 } from "../../../core/model/ids.ts";
+import { VOTERS_MAX } from "../../../core/model/votes.ts";
 import { hookSettingsAt } from "../../state/releases/hooks.ts";
 import { isUploader } from "../../state/replication/receipts.ts";
 import { sendRpcRequest, connectionTo, isAtRequestLimit, mayDial } from "../../../rpc/connections.ts";
@@ -171,7 +172,8 @@ function setRunning(node: NodeState, download: Download): void {
  * @param client The connection that carried the upload. Null if a subscribing peer announced the version, in which case
  *   it is forwarded to our neighbours immediately.
  * @param isReserved True for a conditional change. The voters must commit it too, so it is also forwarded immediately,
- *   unless the client sends it to them itself.
+ *   unless the client sends it to them itself. Among more than ten servers, gossip spreads it instead:
+ *   forwarding would involve every server, and overtake the gossip that names the servers at which the client waits.
  */
 export function startEarlyDownload(
   node: NodeState,
@@ -182,7 +184,8 @@ export function startEarlyDownload(
   const reuse = reusableImagesFor(node, path, pending.image);
   const view = schedulerView(node);
   const sent = client === null ? undefined : node.downloads.pushedIndexes.get(client);
-  const isForwarded = client === null || (isReserved && (sent?.change?.recipients.length ?? 0) === 0);
+  const isUrgent = isReserved && node.gossip.view.peers.size <= VOTERS_MAX;
+  const isForwarded = client === null || (isUrgent && (sent?.change?.recipients.length ?? 0) === 0);
   // Neighbours wait for the index, so it must be verified without waiting for its flush.
   const uploaded =
     !isForwarded && sent?.image === pending.image
