@@ -52,12 +52,27 @@ export function foundWhenDue(node: NodeState, key: string): void {
   const { votes, now } = node;
   const turn = hasList(node, key) ? null : turnOf(node, key);
   if (turn === null) return void votes.foundings.delete(key);
-  const turnMs = TURN_MS + TURN_MS_PER_PEER * node.gossip.view.peers.size;
+  const turnMs = turnMsOf(node);
   const founding = votes.foundings.get(key) ?? { at: now.mono + turn * turnMs, attempts: 0 };
   votes.foundings.set(key, founding);
   if (now.mono < founding.at) return;
   founding.at = now.mono + (turn + 1) * turnMs * Math.min(BACKOFF_FACTOR_MAX, 2 ** founding.attempts++);
   attemptFounding(node, key);
+}
+
+/**
+ * Restarts the wait for our turn, because another server's attempt is running. An attempt in a busy cluster can outlast
+ * many turns, and each rival would dial every server and interrupt the election.
+ */
+export function postponeFounding(node: NodeState, key: string): void {
+  const founding = node.votes.foundings.get(key);
+  const turn = founding !== undefined && hasMorePeersThanSeats(node) ? turnOf(node, key) : null;
+  if (founding !== undefined && turn !== null)
+    founding.at = Math.max(founding.at, node.now.mono + (turn + 1) * turnMsOf(node));
+}
+
+function turnMsOf({ gossip }: NodeState): number {
+  return TURN_MS + TURN_MS_PER_PEER * gossip.view.peers.size;
 }
 
 function attemptFounding({ votes, now }: NodeState, key: string): DirectoryVotes {

@@ -19,6 +19,7 @@ import { sendErrorResponse, sendResponse } from "../serving/send-response.ts";
 import type { DiskResult } from "../../../storage/disk-results.ts";
 import { randomVoteId, recordReply } from "./rounds.ts";
 import { holdsSeat, seatsOf } from "./epoch-order.ts";
+import { hasMorePeersThanSeats } from "./voter-list.ts";
 import { encodeVoteRecord } from "../../../storage/database/vote-files.ts";
 
 const LOAD_RETRY_MS = 5_000;
@@ -60,7 +61,11 @@ export function handleVotesLoaded(node: NodeState, directory: DirectoryVotes, re
   directory.hasDurableEpoch = state.epoch !== null;
   directory.loadAt = node.now.mono;
   for (const record of records) directory.records.set(record.path, record);
-  schedulePollOfVoters(node.votes, directory, node.now.mono);
+  // A founder polls every server and then sends it the list, so a search of their own would only add connections.
+  const isPolledByFounder =
+    state.epoch === null && directory.inbox.some(({ request }) => request.epoch === null);
+  if (!isPolledByFounder || !hasMorePeersThanSeats(node))
+    schedulePollOfVoters(node.votes, directory, node.now.mono);
 }
 
 export function putRecord(directory: DirectoryVotes, record: VoteRecord): void {

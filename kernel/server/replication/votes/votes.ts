@@ -25,7 +25,7 @@ import {
 import { evaluateQueuedUploads } from "../admission/admission.ts";
 import { advanceInquiries, failInquiries } from "./commands.ts";
 import { advanceEpoch } from "./epochs.ts";
-import { foundBeforeFirstSwitch, releaseFirstSwitch, reviewFoundings } from "./founding.ts";
+import { foundBeforeFirstSwitch, postponeFounding, releaseFirstSwitch, reviewFoundings } from "./founding.ts";
 import { isAmong } from "./epoch-order.ts";
 import { reportMajority } from "./majority-health.ts";
 import { reviewEpoch, pingFellowVoters } from "./review.ts";
@@ -72,6 +72,8 @@ function advanceDirectory(node: NodeState, directory: DirectoryVotes): void {
   }
   for (const round of directory.rounds.values()) sendDialledRequests(node, directory, round);
   if (isLoaded(directory)) {
+    if (directory.inbox.some(({ from }) => "requester" in from && from.isListed))
+      postponeFounding(node, directory.key);
     for (const request of directory.inbox.splice(0)) answerVoteRequest(node, directory, request);
     useAnnouncements(node, directory);
     advanceInquiries(node, directory);
