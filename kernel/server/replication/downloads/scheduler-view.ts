@@ -10,6 +10,7 @@ import { mustHoldBeforeCommit, hookStateForCommit } from "../../releases/hooks/p
 import {
   type Peer,
   type PeerListEntry,
+  exceedsGossipFanout,
   mayServePath,
   peersOf,
   unresponsiveAddressesOf,
@@ -136,6 +137,10 @@ function candidatesFor(node: NodeState, download: Download): readonly SourceCand
     },
   );
   const holders = sample(node.runtime.prng, known, sourcesMax);
+  // A probe of a random peer costs a new connection. While a large cluster is busy, the holders' notifications are merely late.
+  const mayDialToProbe =
+    !exceedsGossipFanout(node.gossip.view) ||
+    node.now.mono - download.progress.lastProgressAt >= node.config.limits.requestMs;
   // Also try listed peers from which we have never received gossip. If no peer lists this server yet, it receives no
   // gossip at all.
   const unknown = sampleMatching<Peer | PeerListEntry>(
@@ -144,6 +149,7 @@ function candidatesFor(node: NodeState, download: Download): readonly SourceCand
     Math.max(1, sourcesMax - clients.length - holders.length),
     (each) =>
       mayContact(each) &&
+      (mayDialToProbe || node.connections.dialled.has(each.address)) &&
       !isSubscribed(each) &&
       (!("machine" in each) || (mayBeConfigured(each) && !has(each))),
   );

@@ -68,8 +68,7 @@ test.each([
   ["zone", [null, "a"]],
   ["watching", [[], [A], [B], []]],
   ["deleted", [[], [[A, IMAGE]], [[A, OTHER]], [[B, OTHER]], []]],
-  ["complete", [[], [[A, IMAGE]], [[A, OTHER]], []]],
-  ["inProgress", [[], [[A, PROGRESS]], [[A, { ...PROGRESS, image: OTHER }]], []]],
+  ["inProgress", [[], [[A, PROGRESS]], [[A, { ...PROGRESS, image: OTHER }]]]],
 ])("sends each change of %s to the full fan-out, and then slows down", (field, values) => {
   const { round } = start(5);
   for (const [nth, value] of values.entries()) {
@@ -78,6 +77,27 @@ test.each([
     expect(round(nth * 2_000, local).map(({ packet }) => packet)).toEqual(Array(4).fill(fresh?.packet));
     if (field !== "watching") expect(round(nth * 2_000 + 1_500, local)).toHaveLength(1);
   }
+});
+
+test("sends the end of a download and each list of complete images at once, but to no more peers than usual", () => {
+  const { round } = start(5);
+  round(0, { inProgress: [[A, PROGRESS]] });
+  for (const [nth, complete] of [[], [[A, IMAGE]], [[A, OTHER]], []].entries()) {
+    const [fresh] = start(1).round(0, { complete });
+    expect(round((nth + 1) * 2_000, { complete }).map(({ packet }) => packet)).toEqual([fresh?.packet]);
+  }
+});
+
+test("repeats an unacknowledged receipt with exponential backoff, which another image resets", () => {
+  const { view, round } = start(5);
+  // Without random recipients, a quiet round sends only receipts.
+  Object.assign(view, { limits: { ...view.limits, quietFanout: 0 } });
+  round(0, {});
+  recordPeerWatch(view, machineOf(1), A);
+  const roundsWithReceipt = (from: number, image: typeof IMAGE) =>
+    numbersTo(25).filter((nth) => round(from + nth * 1_000, { complete: [[A, image]] }).length > 0);
+  expect(roundsWithReceipt(2_000, IMAGE)).toEqual([1, 2, 4, 8, 16, 24]);
+  expect(roundsWithReceipt(27_000, OTHER)).toEqual([1, 2, 4, 8, 16, 24]);
 });
 
 test.each([

@@ -6,6 +6,7 @@ import type { Effect } from "../../../../kernel/boundary/effect.ts";
 import type { Digest, VPath } from "../../../../kernel/core/model/ids.ts";
 import { encodePacket } from "../../../../kernel/core/wire/packets/packet-codec.ts";
 import { gossipPayloadOf } from "../../../../kernel/server/dispatch/datagrams.ts";
+import { schedulerView } from "../../../../kernel/server/replication/downloads/scheduler-view.ts";
 import {
   addressOf,
   createRig,
@@ -44,10 +45,31 @@ test("a server in a large cluster gossips to fewer peers per round while nothing
   const rig = rigWithPeers(LARGE_PEER_COUNT);
   expect(typesIn(rig.wait(gossipIntervalMs))).toHaveLength(gossipFanout);
   expect(typesIn(quietRound(rig))).toHaveLength(quietFanout);
-  rig.gossip(1, { ...EMPTY_GOSSIP, watching: [IMAGE_PATH] });
-  // The round goes to the waiting peer and to random peers, which may include the same one.
-  expect(typesIn(rig.wait(gossipIntervalMs)).length).toBeGreaterThanOrEqual(gossipFanout);
+  rig.open(2);
+  rig.upload(2, 1, "x", imageOf(2), START_WALL_MS + 1);
+  rig.commit(imageOf(2));
+  rig.feed({ kind: "conn_closed", conn: 2 as never, why: "closed" });
+  expect(typesIn(rig.wait(gossipIntervalMs))).toHaveLength(gossipFanout);
+  expect(typesIn(quietRound(rig))).toHaveLength(quietFanout);
 });
+
+test.each([
+  { peers: gossipFanout, waitMs: 0, dials: true },
+  { peers: LARGE_PEER_COUNT, waitMs: 0, dials: false },
+  { peers: LARGE_PEER_COUNT, waitMs: DEFAULT_LIMITS.requestMs, dials: true },
+])(
+  "a download that has waited $waitMs ms among $peers peers may dial one that is not known to have it: $dials",
+  ({ peers, waitMs, dials }) => {
+    const rig = rigWithPeers(peers);
+    rig.open(2);
+    rig.upload(2, 1, "x", imageOf(2), START_WALL_MS + 1);
+    rig.done("put_promise");
+    rig.wait(waitMs);
+    const view = schedulerView(rig.node);
+    const candidates = [...rig.node.downloads.running.values()].flatMap((each) => view.candidates(each));
+    expect(candidates.some(({ connected }) => !connected)).toBe(dials);
+  },
+);
 
 test("a server in a large cluster does not reduce the number of peers per gossip round while a client is waiting", () => {
   const rig = rigWithPeers(LARGE_PEER_COUNT);
