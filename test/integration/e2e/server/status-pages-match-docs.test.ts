@@ -37,6 +37,7 @@ test("/status/ has exactly the documented fields", async () => {
   expect(
     fieldPathsOf(page, [
       "conflicts",
+      "free_bytes",
       "problems",
       "process",
       "threads",
