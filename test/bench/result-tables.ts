@@ -33,7 +33,7 @@ export function formatCostsTable(rows: readonly BenchmarkResult[]): string {
   const lines = rows.flatMap(({ title, costs }) =>
     costs.tools.map((tool, at): Cells => {
       const rounds = costs.of(tool);
-      const column = (value: (cost: RunCost) => number): string => median(rounds.map(value)).toFixed(2);
+      const column = (value: (cost: RunCost) => number): string => formatCell(median(rounds.map(value)), 2);
       const hasServers = rounds.every(({ servers }) => servers !== null);
       return [
         at === 0 ? title : "",
@@ -46,7 +46,7 @@ export function formatCostsTable(rows: readonly BenchmarkResult[]): string {
         column((cost) => cost.durableSeconds),
         column((cost) => cost.processorSeconds),
         hasServers ? column((cost) => cost.servers?.processorSeconds ?? 0) : "",
-        Math.max(...rounds.map((cost) => cost.peakMiB)).toFixed(0),
+        formatCell(Math.max(...rounds.map((cost) => cost.peakMiB)), 0),
         hasServers ? Math.max(...rounds.map((cost) => cost.servers?.peakMiB ?? 0)).toFixed(0) : "",
       ];
     }),
@@ -109,4 +109,9 @@ function formatTable(head: Cells, lines: readonly Cells[]): string {
   const print = (line: Cells): string =>
     `| ${widths.map((width, at) => (line[at] ?? "").padEnd(width)).join(" | ")} |\n`;
   return [head, widths.map((width) => "-".repeat(width)), ...lines].map(print).join("");
+}
+
+/** Leaves the cell of a value that was not measured empty. */
+function formatCell(value: number, digits: number): string {
+  return Number.isNaN(value) ? "" : value.toFixed(digits);
 }
