@@ -6,7 +6,7 @@
  *
  *   place      location of an image            promise    upload record of a pending upload
  *   kept       retained version                comeback   restore of a retained version
- *   mark       hook state                      shelf      a client's scan cache
+ *   mark       hook state                      cacheFile      a client's scan cache
  *   sums       weak or section checksums       stamps     stat fingerprints
  *   descent    file ages of a tree             heritage   trees that a new stage can be built from
  */
@@ -420,9 +420,9 @@ type DiskRequestFields = {
   mark_clean: object;
   /**
    * Lists an uploader's source directory without hashing any files. Hashes are filled in only from the scan cache
-   * (`shelf`).
+   * (`cacheFile`).
    */
-  walk: { root: RootName; blockBytes?: number; shelf?: ScanCacheLocation; rules?: ExclusionRules };
+  walk: { root: RootName; blockBytes?: number; cacheFile?: ScanCacheLocation; rules?: ExclusionRules };
   /**
    * Saves a fully hashed tree and its index text to the scan cache, to speed up the next scan of the same source
    * directory.

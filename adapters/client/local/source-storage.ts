@@ -158,13 +158,13 @@ export async function createSourceStorage(
    */
   function withScanCache(queued: QueuedRequest): QueuedRequest {
     const { request, done } = queued;
-    if (request.kind === "keep_digests") createCacheDirectory(request.known.shelf);
+    if (request.kind === "keep_digests") createCacheDirectory(request.known.cacheFile);
     if (request.kind !== "walk" && request.kind !== "read_source") return queued;
     const cacheFile = scanCacheFileOf(request.root);
     if (cacheFile === null) return queued;
     if (request.kind === "walk") {
       touchCacheFile(cacheFile);
-      return { request: { ...request, shelf: cacheFile }, done };
+      return { request: { ...request, cacheFile }, done };
     }
     return {
       request,

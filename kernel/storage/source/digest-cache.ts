@@ -18,9 +18,9 @@ import { hasFlag, type Observations, fingerprintsWithout, UNCACHEABLE } from "./
 
 export { type ScanCacheLocation, SCAN_CACHE_SUFFIX } from "./scan-cache-file.ts";
 
-/** The result of looking up every entry of a walked tree in the digest cache (`shelf`). */
+/** The result of looking up every entry of a walked tree in the digest cache (`cacheFile`). */
 export type DigestCacheLookup = {
-  readonly shelf: ScanCacheLocation;
+  readonly cacheFile: ScanCacheLocation;
   readonly observed: Observations;
   /**
    * One byte per entry: 1 if its hashes were found in the cache or it has no blocks to hash, and 0 if it still has to
@@ -57,7 +57,7 @@ export function isWorthCaching({ entryCount, totalBytes }: IndexBody): boolean {
  * directories whose listing could have been cached.
  */
 export type CacheLookupInput = {
-  readonly shelf: ScanCacheLocation;
+  readonly cacheFile: ScanCacheLocation;
   /** Null if there is no cache, or its hashes are for another block size. */
   readonly cached: CachedScan | null;
   readonly observed: Observations;
@@ -67,7 +67,7 @@ export type CacheLookupInput = {
 /** Copies cached hashes into the tree, and returns which entries they cover. */
 export function lookUpCachedDigests(
   tree: IndexBody,
-  { shelf, cached, observed, listed }: CacheLookupInput,
+  { cacheFile, cached, observed, listed }: CacheLookupInput,
 ): DigestCacheLookup {
   const { stamps, flags, cached: runs } = observed;
   const found = new Uint8Array(tree.entryCount).fill(1);
@@ -87,7 +87,7 @@ export function lookUpCachedDigests(
     matchByFingerprint(cached, runs, tree, stamps, unmatched, found);
   const older = cached === null || cached.text.length === 0 ? {} : { older: { text: cached.text, runs } };
   const isStale = savedCost > (tree.entryCount + tree.blockCount) / 2 / FILE_AS_ENTRIES;
-  return { shelf, observed, found, isStale, ...older };
+  return { cacheFile, observed, found, isStale, ...older };
 }
 
 export type FingerprintedTree = Pick<CachedScan, "tree" | "stamps">;
@@ -112,11 +112,11 @@ export function reuseDigests(
 
 /** Saves a fully hashed tree to the digest cache. */
 export function saveDigestCache(
-  { shelf, observed }: DigestCacheLookup,
+  { cacheFile, observed }: DigestCacheLookup,
   tree: IndexBody,
   text: Uint8Array,
 ): StorageRoutine<void> {
-  return writeScanCache(shelf, { tree, stamps: fingerprintsWithout(observed, UNCACHEABLE), text });
+  return writeScanCache(cacheFile, { tree, stamps: fingerprintsWithout(observed, UNCACHEABLE), text });
 }
 
 function copyDigests(from: IndexBody, first: number, count: number, to: IndexBody, entry: number): void {

@@ -92,15 +92,15 @@ type ReadSourceRequest = DiskRequest<"read_source">;
 /**
  * Lists a source directory recursively, without hashing its files.
  * @param blockBytes  the block size; by default, the smaller one with which the index fits
- * @param shelf  the scan cache of an earlier upload, so that only changed entries need to be listed and hashed
+ * @param cacheFile  the scan cache of an earlier upload, so that only changed entries need to be listed and hashed
  * @param rules  the exclusions to apply; without them, ignore files have no effect either
  */
 export function* walkSource(
-  { root: rootName, blockBytes, shelf, rules }: Omit<DiskRequest<"walk">, "kind">,
+  { root: rootName, blockBytes, cacheFile, rules }: Omit<DiskRequest<"walk">, "kind">,
   precompose?: Precompose,
 ): StorageRoutine<DiskValueFields<"tree">> {
   const top = yield* repinRoot(rootName);
-  const cached = shelf === undefined ? null : yield* readScanCache(shelf);
+  const cached = cacheFile === undefined ? null : yield* readScanCache(cacheFile);
   const { nowMs: startedAtMs } = yield* statNames(top, []);
   const entries = cached?.tree.entryCount ?? BATCH_FILES_MAX;
   const builder = createBuilder("blake2b/256", cached?.tree.blockBytes ?? BLOCK_BYTES, true, {
@@ -139,14 +139,14 @@ export function* walkSource(
   const { exclusions, excluded } = state;
   const applied = exclusions === null ? {} : { exclusions: { rules: exclusions.rules, excluded } };
   const walked = { tree, observed, ...names, ...applied };
-  if (shelf === undefined || !isWorthCaching(tree)) return walked;
+  if (cacheFile === undefined || !isWorthCaching(tree)) return walked;
   const usable =
     cached?.tree.blockBytes === tree.blockBytes
       ? { cached, observed }
       : { cached: null, observed: { ...observed, cached: [] } };
   return {
     ...walked,
-    known: lookUpCachedDigests(tree, { shelf, ...usable, listed: state.listed }),
+    known: lookUpCachedDigests(tree, { cacheFile, ...usable, listed: state.listed }),
   };
 }
 

@@ -246,7 +246,7 @@ function clientProcess(spec: ClientSpec, { seed, now, crypto }: Start): Process 
     programOf(request) {
       const usesScanCache = request.kind === "walk" && spec.upload.caches === true;
       const cacheFile = { directory: spec.db, file: SCAN_CACHE_FILE };
-      return routineFor(usesScanCache ? { ...request, shelf: cacheFile } : request, { db: spec.db });
+      return routineFor(usesScanCache ? { ...request, cacheFile } : request, { db: spec.db });
     },
     events: [],
     listens: "at_once",

@@ -29,7 +29,7 @@ test.each([
     populateTree(world, root, Object.fromEntries(Array.from({ length: 300 }, (_, at) => [`${at}`, ""])));
     const scanCache = { directory: db, file: fileName("source.digests") };
     const walk = () =>
-      mustRun(world, "tree", { kind: "walk", root, shelf: scanCache }).known as DigestCacheLookup;
+      mustRun(world, "tree", { kind: "walk", root, cacheFile: scanCache }).known as DigestCacheLookup;
     const { index: tree, text } = sealSource(world);
     mustRun(world, "done", { kind: "keep_digests", known: walk(), tree, text });
     const { found, older } = walk();

@@ -70,7 +70,7 @@ describe.each(STORAGE_WORLDS)("$world: digest cache", ({ make }) => {
       if (effect.kind !== "disk") continue;
       const { op, request } = effect;
       const cachedRequest: DiskRequest =
-        request.kind === "walk" && scanCache !== null ? { ...request, shelf: scanCache } : request;
+        request.kind === "walk" && scanCache !== null ? { ...request, cacheFile: scanCache } : request;
       const result = runDiskRequest(counted, cachedRequest);
       if (!result.ok) throw new Error(`${request.kind} ${result.code}: ${result.detail}`);
       effects.push(...step(client, { kind: "disk_done", op, result }, NOW));
@@ -114,7 +114,11 @@ describe.each(STORAGE_WORLDS)("$world: digest cache", ({ make }) => {
       known: _,
       observed: _observed,
       ...names
-    } = mustRun(world, "tree", { kind: "walk", root, ...(scanCache === null ? {} : { shelf: scanCache }) });
+    } = mustRun(world, "tree", {
+      kind: "walk",
+      root,
+      ...(scanCache === null ? {} : { cacheFile: scanCache }),
+    });
     return { ...names, tree: { ...tree, hashes: null } };
   }
   const name = (text: string) => text as FileName;

@@ -74,7 +74,7 @@ function scan(world: StorageWorld, isCached = false, onTick: () => void = () => 
       const { op, request } = effect;
       const result = runDiskRequest(
         world,
-        request.kind === "walk" && isCached ? { ...request, shelf: cache } : request,
+        request.kind === "walk" && isCached ? { ...request, cacheFile: cache } : request,
       );
       effects.push(...step(client, { kind: "disk_done", op, result }, now));
     }
