@@ -41,7 +41,7 @@ type ServerAuthState = {
   /** The challenges that the server has sent, as `ADDRESS NONCE`. */
   readonly challenges: Set<string>;
   /**
-   * The processes that have responded to a challenge through its address, as `ADDRESS RUN`. Whoever forwards both directions
+   * The processes that have responded to a challenge through its address, as `ADDRESS RUN`. A host that forwards both directions
    * is indistinguishable from a NAT gateway.
    */
   readonly reached: Set<string>;

@@ -8,13 +8,13 @@ import { Violation } from "../violation.ts";
 import { hasTrueMessages } from "./preconditions.ts";
 import { type Model } from "../../model/model.ts";
 
-/** A client refuses an upload only if it has large blocks, and a server has lacked the feature. */
+/** A client refuses an upload only if it has large blocks, and the feature was missing on a server. */
 export function mayRefuseLargeBlocks(model: Model, upload: { readonly hasLargeBlocks?: boolean }): boolean {
-  const lacksFeature = (host: string): boolean =>
+  const isMissingFeature = (host: string): boolean =>
     model.configsSince(host, 0).some(({ features }) => !features.includes("large-blocks"));
   return (
     upload.hasLargeBlocks === true &&
-    ([...model.servers.keys()].some(lacksFeature) || !hasTrueMessages(model))
+    ([...model.servers.keys()].some(isMissingFeature) || !hasTrueMessages(model))
   );
 }
 

@@ -8,7 +8,7 @@ import { until } from "../../support/rig/child-processes.ts";
 import { ClusterRig, writeFileTree } from "../../support/rig/cluster-rig.ts";
 import { lastRelease } from "./harness/build-old-release.ts";
 
-test("the last release is told why it cannot read large blocks, is not offered them, and keeps their files after a downgrade", {
+test("the last release fails to read large blocks with a clear error, is not offered them, and keeps their files after a downgrade", {
   tags: "extended",
 }, async ({ skip }) => {
   const [old] = await Promise.all([lastRelease(), build()]);
