@@ -197,7 +197,7 @@ export async function serve(options: ServeOptions): Promise<RunningServer> {
           ...(proof === null ? {} : { proof }),
         }),
       frame(conn, bytes) {
-        memory.onActivity();
+        memory.onFrame(bytes.length);
         streams.receive({ kind: "frame", conn, bytes });
       },
       closed: (conn, why) => streams.receive({ kind: "conn_closed", conn, why }),

@@ -55,7 +55,7 @@ import { decideOnDeltas } from "./deltas/prepare-basis.ts";
 import { isAboutToAbandon, scheduleProbe } from "./sources/source-discovery.ts";
 import { CREDIT_UNIT_BYTES } from "../core/wire/limits.ts";
 import { MASK_WHOLE } from "../core/wire/packets/packet-codec.ts";
-import { inSmallBlocks } from "../core/index/block-size.ts";
+import { inSmallBlocks, uploadScaleOf } from "../core/index/block-size.ts";
 
 /**
  * Base request window across all neighbours, in full-size blocks: enough for 1 Gbit/s at 1 ms latency. It grows by
@@ -279,7 +279,9 @@ function requestBySlice(download: FetchingDownload, isFallback: boolean, view: D
     return abortIfSourceless(download, view);
   const { slots, sources, neighbours, isFromScratch: aligned } = download;
   const inFlightLimit = inFlightLimitOf(download, view);
-  const freeBytesMin = view.limits.blocksTogether * CREDIT_UNIT_BYTES;
+  // Each large block that is written frees enough space for a request, so requests would never grow beyond one block.
+  const largeRequestBlocks = uploadScaleOf(download.index) > 1 ? longRequestBlocks(download, view) : 0;
+  const freeBytesMin = Math.max(view.limits.blocksTogether, largeRequestBlocks) * CREDIT_UNIT_BYTES;
   if (slots.inFlightBytes > 0 && inFlightLimit - slots.inFlightBytes < freeBytesMin) return;
   const isSmall = inSmallBlocks(download.index, slots.count) <= SMALL_DOWNLOAD_BLOCKS;
   const isProbingPaced = isSmall || (isAnnouncing(download) && !isAboutToAbandon(download, view));

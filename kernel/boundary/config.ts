@@ -223,7 +223,7 @@ export const DEFAULT_LIMITS = {
   // reads and writes are fewer and larger.
   blocksTogether: 16,
   longRequestMs: 8, // target transfer time of one request: 32 blocks at 1 Gbit/s
-  longInflightMax: 320, // request window per image when requests are large: 10 MiB
+  longInflightMax: 512, // request window per image with long requests: 16 MiB, of which small blocks use 10
   // A download is split into at least this many requests per participating server, which keeps the slowest server less
   // than 10% behind.
   longRequestsMin: 30,

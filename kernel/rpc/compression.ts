@@ -18,7 +18,7 @@ import type { Event } from "../boundary/event.ts";
 import { registerOperation, takeOperation } from "../boundary/pending-operations.ts";
 import type { ConnId, MonoMs } from "../core/model/ids.ts";
 import { type CompressedData, type DataResponse, isCompressible } from "../core/wire/compression.ts";
-import { COMPRESSION_LEVEL_MAX, LONG_RESPONSE_BYTES_MAX } from "../core/wire/limits.ts";
+import { COMPRESSION_LEVEL_MAX, LARGE_RESPONSE_BYTES_MAX } from "../core/wire/limits.ts";
 import type { RequestId, Response, ResponseMessage } from "../core/wire/messages/message-types.ts";
 import { type ConnectionTable, connSupports, sendRpcMessage } from "./connections.ts";
 import { compressionRatioOf, type LinkEstimate, recordResponse, speedOf } from "./link-speed.ts";
@@ -183,7 +183,7 @@ export function receiveResponse<Tag>(
   if (length === null) return ready;
   const { decompression } = table;
   // Blocks are exempt, because the windows of their requesters already limit them.
-  if (length > LONG_RESPONSE_BYTES_MAX && decompression.bytes + length > DECOMPRESSING_BYTES_MAX)
+  if (length > LARGE_RESPONSE_BYTES_MAX && decompression.bytes + length > DECOMPRESSING_BYTES_MAX)
     return { kind: "failed", conn, id, code: "busy", detail: "too many indexes are being decompressed" };
   const compressed = { bytes: response.data, length, level };
   const pending = { conn, id, response: { ...response, data: NO_BYTES }, compressed };

@@ -8,13 +8,13 @@
  * validates every frame: this module only finds their boundaries, and never changes or reorders a byte.
  */
 import type { Socket } from "node:net";
-import { LONG_RESPONSE_BYTES_MAX } from "../../../kernel/core/wire/limits.ts";
+import { LARGE_RESPONSE_BYTES_MAX } from "../../../kernel/core/wire/limits.ts";
 import { readIntoOwnBuffers } from "../tcp/socket-internals.ts";
 import { SHARED_BYTES_MAX } from "../../process/frame-transfer.ts";
 
 const DIRECT_BYTES_MIN = 2 * SHARED_BYTES_MAX;
 /** A longer payload is not allocated in advance, because its header alone proves nothing. */
-const DIRECT_BYTES_MAX = LONG_RESPONSE_BYTES_MAX + 1_024;
+const DIRECT_BYTES_MAX = LARGE_RESPONSE_BYTES_MAX + 1_024;
 const HEADER_BYTES_MAX = 14;
 
 /** Receives everything but long payloads. All connections share it, because each read is copied at once. */

@@ -148,7 +148,7 @@ export function handleBlockResponse(
     source.responseMs += (ms - source.responseMs) * RESPONSE_SAMPLE_WEIGHT;
     source.hasResponded = true;
     recordStepTime(download, ms);
-    recordThroughputSample(download.speed, source, data.length, view);
+    if (hasSlots(download)) recordThroughputSample(download, source, data.length, view);
   }
   if (stream !== undefined && compressesWell(stream)) markCompressible(download);
   if (!isFetching(download)) return;
@@ -304,7 +304,7 @@ export function handleWriteResult(
   if (stream !== undefined && blocks.length === ownSlots.length)
     view.out.push({ kind: "verified_stream", image: download.pending.image, blocks, stream });
   download.progress.fetchedBytes += bytes;
-  recordValidBlocks(download.sources, holder, view.limits, creditUnitsOf(bytes));
+  recordValidBlocks(download, holder, view.limits, creditUnitsOf(bytes));
   view.out.push({ kind: "moved", amount: { fetched: { bytes, blocks: blocks.length } } });
   return true;
 }

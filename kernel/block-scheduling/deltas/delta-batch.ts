@@ -389,7 +389,7 @@ function recordRebuiltBlocks(
   if (blocks.size > 0) {
     download.progress.fetchedBytes += fetched.bytes;
     deltas.reusedBytes += reused.bytes;
-    recordValidBlocks(download.sources, batch.holder, view.limits, BATCH_CREDIT_UNITS);
+    recordValidBlocks(download, batch.holder, view.limits, BATCH_CREDIT_UNITS);
     view.out.push({ kind: "moved", amount: { fetched, reused } });
   }
   // A wrong guess is normal, and its block goes through the further rounds. After those, a mismatch is final.

@@ -24,8 +24,9 @@ import { hasOneSearcher } from "../deltas/delta-policy.ts";
 import { longPieceUnitsOf, type PieceLayout, pieceLayoutOf } from "./image-shares.ts";
 import { type DownloadSource, restartShare } from "./source-selection.ts";
 import type { Download, DownloadContext, ThroughputEstimate, FetchingDownload } from "../download-state.ts";
-import { inSmallBlocks } from "../../core/index/block-size.ts";
+import { inSmallBlocks, uploadScaleOf } from "../../core/index/block-size.ts";
 
+/** The longest request, except to the uploader of an image with large blocks. */
 const BLOCKS_MAX = LONG_RESPONSE_BYTES_MAX / CREDIT_UNIT_BYTES;
 /** Maximum factor by which one response can increase the request size. */
 const GROWTH_FACTOR_MAX = 2;
@@ -41,6 +42,8 @@ const SAMPLE_INTERVAL_MS = 32;
  * servers.
  */
 const IN_FLIGHT_REQUESTS = 10;
+/** The same number for requests of several large blocks, which would otherwise take too much memory. */
+const IN_FLIGHT_LARGE_REQUESTS = 4;
 /**
  * Upper limit for the number of servers in the forwarding delay estimate. In a larger swarm, a block reaches the
  * additional servers in parallel.
@@ -88,7 +91,7 @@ export function createThroughputEstimate(now: MonoMs): ThroughputEstimate {
 
 /** Updates the throughput estimate with a response of `bytes` bytes that has just arrived. */
 export function recordThroughputSample(
-  speed: ThroughputEstimate,
+  { speed, index }: FetchingDownload,
   source: DownloadSource,
   bytes: number,
   view: DownloadContext,
@@ -108,9 +111,10 @@ export function recordThroughputSample(
   }
   speed.ratio = Math.max(speed.ratio, view.compressionRatioOf(source.holder));
   bytesPerMs = Math.max(bytesPerMs, view.linkSpeedOf(source.holder) ?? 0);
-  const sampledBlocks = (bytesPerMs * limits.longRequestMs) / CREDIT_UNIT_BYTES;
+  const scale = uploadScaleOf(index);
+  const sampledBlocks = (scale * bytesPerMs * limits.longRequestMs) / CREDIT_UNIT_BYTES;
   if (sampledBlocks > speed.blocks)
-    speed.blocks = Math.min(BLOCKS_MAX, speed.blocks * GROWTH_FACTOR_MAX, sampledBlocks);
+    speed.blocks = Math.min(scale * BLOCKS_MAX, speed.blocks * GROWTH_FACTOR_MAX, sampledBlocks);
 }
 
 /**
@@ -127,8 +131,11 @@ export function longRequestBlocks(
   ratio = download.speed.ratio,
 ): number {
   const { index, slots, speed, scheduler, neighbours } = download;
+  const scale = scheduler.clients.length > 0 ? uploadScaleOf(index) : 1;
   const capacity = Math.min(limits.longInflightMax, slots.inFlightBytesMax / CREDIT_UNIT_BYTES);
-  const capacityPerRequest = capacity / IN_FLIGHT_REQUESTS / Math.max(1, scheduler.clients.length);
+  const requests = scale > 1 ? IN_FLIGHT_LARGE_REQUESTS : IN_FLIGHT_REQUESTS;
+  const capacityPerRequest =
+    Math.min(scale * BLOCKS_MAX, capacity / requests) / Math.max(1, scheduler.clients.length);
   const servers = Math.min(SERVERS_COUNTED_MAX, neighbours.all.size + 1);
   const blocks = inSmallBlocks(index, slots.count);
   const forSpeed = Math.min(Math.round(speed.blocks), blocks / (limits.longRequestsMin * servers));
@@ -151,7 +158,8 @@ export function longRequestBlocksOf(
   view: DownloadContext,
 ): number {
   if (!acceptsLongRequests(download, source, view)) return 0;
-  return longRequestBlocks(download, view, view.compressionRatioOf(source.holder));
+  const blocks = longRequestBlocks(download, view, view.compressionRatioOf(source.holder));
+  return source.client ? blocks : Math.min(blocks, BLOCKS_MAX);
 }
 
 /** Returns true if the source is fast enough for long multi-block requests and supports them. */
@@ -173,7 +181,7 @@ function acceptsLongRequests(
 export function inFlightLimitOf(download: FetchingDownload, view: DownloadContext): number {
   const blocks = Math.max(
     view.limits.blocksInflightMax,
-    IN_FLIGHT_REQUESTS * longRequestBlocks(download, view),
+    Math.min(view.limits.longInflightMax, IN_FLIGHT_REQUESTS * longRequestBlocks(download, view)),
   );
   return Math.min(download.slots.inFlightBytesMax, blocks * CREDIT_UNIT_BYTES);
 }

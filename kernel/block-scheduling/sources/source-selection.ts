@@ -11,6 +11,8 @@ import { MASK_WHOLE } from "../../core/wire/packets/packet-codec.ts";
 import type { UploadShare } from "../../core/wire/messages/message-types.ts";
 import type { PieceLayout } from "./image-shares.ts";
 import type { BlockSourceId } from "../blocks/block-states.ts";
+import { type PackedIndex } from "../../core/index/packed.ts";
+import { uploadScaleOf } from "../../core/index/block-size.ts";
 
 /** A client or server that may have the image being downloaded. `dispatch/step.ts` supplies these candidates. */
 export type SourceCandidate = {
@@ -161,14 +163,16 @@ export function recordRequestFailure(
  * Records that a source delivered valid blocks: clears its failures and grows its window by `creditUnits` full-size blocks.
  */
 export function recordValidBlocks(
-  sources: DownloadSources,
+  { sources, index }: { readonly sources: DownloadSources; readonly index: PackedIndex },
   holder: BlockSourceId,
   limits: Limits,
   creditUnits: number,
 ): void {
   const source = sources.get(holder);
   if (source === undefined) return;
-  source.window = Math.min(source.window + creditUnits, limits.blocksPerSourceMax);
+  // The window holds the same number of the source's longest responses, whatever their size.
+  const scale = source.client ? uploadScaleOf(index) : 1;
+  source.window = Math.min(source.window + creditUnits, scale * limits.blocksPerSourceMax);
   source.failures = 0;
   source.proven = true;
   source.hasRefused = false;

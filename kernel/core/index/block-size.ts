@@ -10,6 +10,7 @@
 import { locateBlock } from "./accessors.ts";
 import type { IndexBody } from "./builder.ts";
 import { BLOCK_BYTES, LARGE_BLOCK_BYTES } from "./packed.ts";
+import { LARGE_RESPONSE_BYTES_MAX, LONG_RESPONSE_BYTES_MAX } from "../wire/limits.ts";
 
 export const BLOCK_SIZES = [BLOCK_BYTES, LARGE_BLOCK_BYTES] as const;
 
@@ -23,6 +24,16 @@ export function dependsOnBlockSize({ sizes }: Pick<IndexBody, "sizes">): boolean
 /** Returns true if only a server with the `large-blocks` feature can store the tree. */
 export function hasLargeBlocks(tree: SizedTree): boolean {
   return tree.blockBytes === LARGE_BLOCK_BYTES && dependsOnBlockSize(tree);
+}
+
+/** Returns the maximum block data in one response of the tree's uploader. */
+export function uploadResponseBytesMaxOf({ blockBytes }: Pick<IndexBody, "blockBytes">): number {
+  return blockBytes === LARGE_BLOCK_BYTES ? LARGE_RESPONSE_BYTES_MAX : LONG_RESPONSE_BYTES_MAX;
+}
+
+/** Returns the factor by which that exceeds a long response. Request sizes and windows grow by the same factor. */
+export function uploadScaleOf(tree: Pick<IndexBody, "blockBytes">): number {
+  return uploadResponseBytesMaxOf(tree) / LONG_RESPONSE_BYTES_MAX;
 }
 
 /** Returns the block size that the tree's index states. */

@@ -4,7 +4,12 @@
  */
 import type { Cbor } from "./cbor/codec.ts";
 import { readUnsigned } from "./cbor/value-codecs.ts";
-import { BLOCKS_RESPONSE_BYTES_MAX, INDEX_FRAME_BYTES_MAX, LONG_RESPONSE_BYTES_MAX } from "./limits.ts";
+import {
+  BLOCKS_RESPONSE_BYTES_MAX,
+  INDEX_FRAME_BYTES_MAX,
+  LONG_RESPONSE_BYTES_MAX,
+  LARGE_RESPONSE_BYTES_MAX,
+} from "./limits.ts";
 import type { DataEncoding, Response } from "./messages/message-types.ts";
 
 /** The responses that may be compressed, each with the maximum length of its decompressed data. */
@@ -12,7 +17,7 @@ const COMPRESSIBLE_RESPONSES: ReadonlyMap<string, number> = new Map<Response["ty
   ["GetIndex", INDEX_FRAME_BYTES_MAX],
   ["GetIndexAt", INDEX_FRAME_BYTES_MAX],
   ["GetBlock", LONG_RESPONSE_BYTES_MAX],
-  ["GetBlocks", LONG_RESPONSE_BYTES_MAX],
+  ["GetBlocks", LARGE_RESPONSE_BYTES_MAX],
   ["GetPieces", BLOCKS_RESPONSE_BYTES_MAX],
 ]);
 

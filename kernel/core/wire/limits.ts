@@ -40,6 +40,8 @@ export const BLOCKS_PER_LONG_REQUEST_MAX = 256;
 export const BLOCKS_RESPONSE_BYTES_MAX = 256 * 1024;
 /** Maximum block data per response with the `long-answers` feature: 32 full blocks, or 8 ms at 1 Gbit/s. */
 export const LONG_RESPONSE_BYTES_MAX = 1024 * 1024;
+/** Maximum block data in an uploader's response if the image has large blocks: four of them, or 8 ms at 4 Gbit/s. */
+export const LARGE_RESPONSE_BYTES_MAX = 4 * 1024 * 1024;
 /**
  * Maximum number of weak block checksums in one `GetSums` response (64 KiB). They cover 256 MiB of a file, which a
  * client reads in under a second.

@@ -50,10 +50,8 @@ export const correctMessages: InvariantFactory = ({ model, crypto }) => {
     const [numbers, blocks] = [blockNumbersOf(request.body), blocksFor(request)];
     const kibibytes = sum(numbers, (number) => blocks[number]?.length ?? 0) / 1_024;
     const isLarge = model.hasLargeBlocks(hexFieldOf(request.body, "image") ?? "");
-    if (
-      numbers.length > (features.includes("compression") ? 256 : 64) ||
-      kibibytes > (features.includes("long-answers") || isLarge ? 1_024 : 256)
-    )
+    const kibibytesMax = isLarge ? 4_096 : features.includes("long-answers") ? 1_024 : 256;
+    if (numbers.length > (features.includes("compression") ? 256 : 64) || kibibytes > kibibytesMax)
       throw new Violation("not_offered", `${host} requested more blocks at once than the peer can return`);
     const distinct = new Set(numbers.map((number) => blocks[number] && crypto.shared(blocks[number])));
     if (distinct.size < numbers.length && model.servers.has(host) && hasIntactDisk(model, host))

@@ -30,7 +30,7 @@ import { sendUploaderResponse, CANT_READ_BLOCK, refuseRequest } from "./send-res
 import { type ByteString, textOfByteString } from "../../../core/base/text.ts";
 import { emitReport, startDiskRequest } from "../effects.ts";
 import type { DiskResult } from "../../../storage/disk-results.ts";
-import { LONG_RESPONSE_BYTES_MAX } from "../../../core/wire/limits.ts";
+import { uploadResponseBytesMaxOf } from "../../../core/index/block-size.ts";
 
 export function serveUploaderRequest(state: UploaderState, requester: Requester, message: Request): void {
   if (message.type === "GetIndex") return serveIndex(state, requester, message);
@@ -87,7 +87,7 @@ function serveBlocks(
   if (source === undefined || index === null || requested.some((block) => block >= index.blockCount))
     return refuseRequest(state, requester, CANT_READ_BLOCK);
   const lengths = requested.map((block) => locateBlock(index, block).length);
-  const blocks = requested.slice(0, countWholeBlocks(lengths, LONG_RESPONSE_BYTES_MAX));
+  const blocks = requested.slice(0, countWholeBlocks(lengths, uploadResponseBytesMaxOf(index)));
   const locations = locateBlocks(source, index, blocks);
   if (locations === null) return refuseRequest(state, requester, CANT_READ_BLOCK);
   countChangedBlocks(state, source, requester.conn, blocks);

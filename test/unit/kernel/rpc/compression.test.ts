@@ -90,7 +90,7 @@ describe("the wire format", () => {
   });
 
   test.each([
-    ["exceeds a long response", MIB + 1],
+    ["exceeds the longest response", 4 * MIB + 1],
     ["does not exceed the compressed data", 10],
   ])("rejects a declared length that %s", (_, length) => {
     expect(decodeFrame(encodeFrame(blocksMessage(1, 10, length)))).toMatchObject({

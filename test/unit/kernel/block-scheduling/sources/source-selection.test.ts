@@ -65,7 +65,8 @@ test("failures during one backoff count once, and a valid block forgives them", 
     [2, 3],
     [100, 64],
   ] as const) {
-    for (const holder of ["gone", "n1"]) recordValidBlocks(sources, holder, DEFAULT_LIMITS, units);
+    for (const holder of ["gone", "n1"])
+      recordValidBlocks({ sources, index: { blockBytes: 32_768 } }, holder, DEFAULT_LIMITS, units);
     expect(sources.get("n1")).toMatchObject({
       window,
       failures: 0,
