@@ -3,7 +3,7 @@
  * client or to anti-entropy. An accepted change must already be durable.
  */
 import { directoryAt } from "../../../boundary/config.ts";
-import { keyOf } from "../../../core/model/ids.ts";
+import { keyOf, type ImageId } from "../../../core/model/ids.ts";
 import { awaitsScan } from "../../state/maintenance/directories.ts";
 import type { LogFieldsOf } from "../../../boundary/log-events.ts";
 import { assert } from "../../../core/base/assert.ts";
@@ -45,6 +45,8 @@ import { noteFailedVersion } from "../../monitoring/problems/failed-versions.ts"
 import { sum } from "../../../core/base/iterables.ts";
 import { unseenPeerEntries } from "../../cluster/membership/roster.ts";
 import { connSupports } from "../../../rpc/connections.ts";
+import { dependsOnBlockSize } from "../../../core/index/block-size.ts";
+import { cachedIndex } from "../../../core/index/cache.ts";
 
 /** A rejected upload. `isTemporary` is true if a disk error or a limit caused it, so that a retry may succeed. */
 export type UploadRejection = {
@@ -174,6 +176,7 @@ export function respondToUpload(node: NodeState, upload: Upload, reason: string 
     committed !== null &&
     committed.image !== upload.version.image &&
     committed.hasLargeBlocks !== upload.version.hasLargeBlocks &&
+    mayHaveLargeFiles(node, committed.image) &&
     connSupports(node.connections, sender.conn, "large-blocks");
   const isFirstInPlace =
     accepted &&
@@ -222,4 +225,10 @@ function signerFieldsOf(
     ...(key === undefined ? {} : { key }),
     ...(comment === undefined ? {} : { key_comment: comment }),
   };
+}
+
+/** Returns false if the image is known to have no file that a change of the block size would transfer again. */
+function mayHaveLargeFiles({ serving }: NodeState, image: ImageId): boolean {
+  const index = cachedIndex(serving.indexes, image);
+  return index === null || dependsOnBlockSize(index);
 }

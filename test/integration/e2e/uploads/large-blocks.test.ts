@@ -1,6 +1,17 @@
 /** Tests versions with blocks of 1 MiB on real servers, through every command that reads or derives a version. */
 import { randomBytes } from "node:crypto";
-import { closeSync, mkdirSync, openSync, readFileSync, statSync, writeFileSync, writeSync } from "node:fs";
+import { once } from "node:events";
+import {
+  closeSync,
+  mkdirSync,
+  openSync,
+  readFileSync,
+  statfsSync,
+  statSync,
+  truncateSync,
+  writeFileSync,
+  writeSync,
+} from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { build } from "../../../support/ensure-built.ts";
@@ -95,6 +106,32 @@ test("a version without a large file has one image ID with either size", async (
     await succeeds(sync("small", files, ...LARGE)),
   ];
   expect(parseJsonResult(second).image).toBe(parseJsonResult(first).image);
+  const grown = await succeeds(sync("small", { weights: WEIGHTS }, ...LARGE));
+  expect(reasonsOf(grown)).not.toContain("block_size_changed");
+});
+
+test("responses with several large blocks are stored whole, also if they are compressed", async () => {
+  const files = { random: randomBytes(160 * MIB), text: Buffer.from(randomBytes(80 * MIB).toString("hex")) };
+  await succeeds(sync("long", files, ...LARGE));
+  expect([isStored("long/random", files.random), isStored("long/text", files.text)]).toEqual([true, true]);
+});
+
+test("the client warns before it hashes a source that exceeds a server's free space", async ({ skip }) => {
+  const source = sourceOf({ sparse: "" });
+  const { bavail, bsize } = statfsSync(source);
+  const bytes = bavail * bsize + 20_000 * MIB;
+  skip(bytes > 1.5e12, "no version can exceed this much free space");
+  truncateSync(join(source, "sparse"), bytes);
+  const client = rig.spawnClient(
+    rig.signed("sync", "--json", "--replace", `${source}:/site/huge`, rig.addressOf(1)),
+  );
+  let printed = "";
+  client.stdout.on("data", (chunk) => {
+    printed += chunk;
+    if (printed.includes("low_space")) client.kill();
+  });
+  await once(client, "close");
+  expect(printed).toMatch(/"reason":"low_space".*127\.0\.49\./);
 });
 
 test("a change of size is reported, links small files, and leaves large files uncompared", async () => {
