@@ -90,6 +90,8 @@ export function createDriver(machine: Machine, ports: Ports): Driver {
         );
       case "close":
         return ports.links.close(effect.conn);
+      case "relax_keepalive":
+        return ports.links.relaxKeepalive?.(effect.conn);
       case "disk":
         return ports.storage.run(effect.request, onDiskDone(effect.op), onDiskProgress(effect.op));
       case "verify":

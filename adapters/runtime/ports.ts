@@ -40,6 +40,8 @@ export type ConnectionPort = {
   send(conn: ConnId, bytes: Uint8Array, sent?: () => void, asksIndex?: boolean): void;
   /** Closes at once, and delivers no further frames. Outgoing frames that are still queued may be lost. */
   close(conn: ConnId): void;
+  /** Lets both sides ping rarely until the next message in either direction. */
+  relaxKeepalive?(conn: ConnId): void;
 };
 
 export type Storage = {

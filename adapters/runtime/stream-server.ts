@@ -64,6 +64,7 @@ export function createStreamServer(features: Features, ports: StreamServerPorts)
         sockets.send(conn, bytes, onSent, asksIndex);
       },
       close: (stream) => sockets.close(routeClose(acceptor, stream)),
+      relaxKeepalive: (dialled) => sockets.relaxKeepalive?.(dialled),
     },
     receive: (event) => handleLinkEvent(acceptor, event, ports).forEach(perform),
     announceKeys: (keys) => announceKeys(acceptor, keys).forEach(perform),

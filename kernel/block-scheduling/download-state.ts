@@ -416,6 +416,8 @@ export type DownloadContext = {
   readonly features: Features;
   /** The outputs so far, in order. The caller carries them out after the call, never during it. */
   readonly out: DownloadOutput[];
+  /** True if the cluster is larger than the fan-out of gossip. */
+  readonly isLargeCluster: boolean;
   candidates(download: Download): readonly SourceCandidate[];
   /** Returns true if the connection to the source has negotiated the feature. */
   supports(holder: BlockSourceId, feature: Feature): boolean;

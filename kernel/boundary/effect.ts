@@ -46,6 +46,8 @@ export type Effect =
       readonly asksIndex?: true;
     }
   | { readonly kind: "close"; readonly conn: ConnId }
+  /** Nothing is awaited on the connection, so keep-alive pings may be rare until its next message. */
+  | { readonly kind: "relax_keepalive"; readonly conn: ConnId }
   | { readonly kind: "disk"; readonly op: OpId; readonly request: DiskRequest }
   | { readonly kind: "verify"; readonly op: OpId; readonly checks: readonly SignatureCheck[] }
   /** Computes the BLAKE2b-256 hash of data that is too large to hash within a kernel step. */

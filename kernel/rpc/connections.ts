@@ -111,6 +111,8 @@ export const FAILURES_MAX = 4_096;
 /** This many outgoing connections stay open while idle, which covers the neighbours of a small download. */
 const IDLE_CONNECTIONS_MAX = 8;
 const IDLE_ROUNDS_MIN = 10;
+/** The second round comes at least one interval after the last request, at about the time of the first ping. */
+const RELAXED_AFTER_ROUNDS = 2;
 /** A server that closes a connection this soon after the dial has refused it. */
 const REFUSAL_MS = 1_000;
 /** How long after its timeout the response to a request is still awaited. */
@@ -162,25 +164,27 @@ export function connectionTo<Tag>(
 }
 
 /**
- * Returns the outgoing connections to close, longest idle first. Call it once per gossip round. Every open connection
- * costs keep-alive traffic, so a server must not accumulate one to each of its peers.
+ * Relaxes the keep-alive of outgoing connections that have become idle, and returns those to close, longest idle first.
+ * Call it once per gossip round. A server must not accumulate a connection to each of its peers.
  * @param isNeeded  returns true for a connection on which notifications are awaited
  */
 export function takeIdleConnections<Tag>(
   { conns, dialled }: ConnectionTable<Tag>,
   isNeeded: (id: ConnId) => boolean,
+  relaxKeepalive: (id: ConnId) => void,
 ): readonly ConnId[] {
-  if (dialled.size <= IDLE_CONNECTIONS_MAX) return [];
   const idle: { readonly id: ConnId; readonly rounds: number }[] = [];
   for (const id of dialled.values()) {
     const conn = conns.get(id);
     if (conn?.open !== true || conn.calls.size > 0 || isNeeded(id)) continue;
     conn.idleRounds += 1;
+    // ciruela 0.6.12 sends no pings of its own, and would close the connection.
+    if (conn.idleRounds === RELAXED_AFTER_ROUNDS && conn.features.length > 0) relaxKeepalive(id);
     if (conn.idleRounds >= IDLE_ROUNDS_MIN) idle.push({ id, rounds: conn.idleRounds });
   }
   return idle
     .sort((a, b) => b.rounds - a.rounds)
-    .slice(0, dialled.size - IDLE_CONNECTIONS_MAX)
+    .slice(0, Math.max(0, dialled.size - IDLE_CONNECTIONS_MAX))
     .map(({ id }) => id);
 }
 

@@ -32,6 +32,7 @@ import { dialSocket, earlyFrameOf, FRAGMENTS_MAX, featureOfferOf } from "./dial.
 import {
   BLOCKS_RESPONSE_BYTES_MAX,
   FRAME_BYTES_MAX,
+  LARGE_RESPONSE_BYTES_MAX,
   LONG_RESPONSE_BYTES_MAX,
 } from "../../../kernel/core/wire/limits.ts";
 import { isWatchRequest } from "../../../kernel/core/wire/messages/watch-types.ts";
@@ -54,12 +55,10 @@ import { plainBytes } from "../../process/io/buffer-to-uint8array.ts";
 import type { ConnectionPort } from "../../runtime/ports.ts";
 import { isHandshakeTimeout } from "../tls/connect.ts";
 import { type Dialler, learnClusterKeys, shouldRetryRequest, type TlsSession } from "../tls/dialler.ts";
+import { checkKeepalive, createPonger, IDLE_PING, type Keepalive, resumeKeepalive } from "./keepalive.ts";
 
 const CLOSE_GRACE_MS = 1_000; // A busy 0.6.12 client may need this long to register a new connection.
 const PING_MS = 1_000; // The interval at which connections are examined.
-/** One ping and its pong prove to both sides that the connection is alive, so neither pings again for this long. */
-const PING_AGE_MS = 1_500;
-const SILENCE_TIMEOUT_MS = 5_000; // Both 0.6.12 and we drop a connection after this much silence.
 const HANDSHAKE_TIMEOUT_MS = 3_000; // Allows for two retransmissions of a lost SYN.
 const SEND_QUEUE_BYTES = 512 * 1024; // With more queued than this, we stop reading new requests.
 const SEND_QUEUE_FRAMES = 64; // A separate limit, because each frame has a memory overhead.
@@ -77,7 +76,6 @@ const CONTROL_HEAD_BYTES = 6; // Header size of a masked ping or pong frame.
 const PARTIAL_BYTES_MAX = 16 * 1024 * 1024; // Shared limit for partial messages beyond their allowance.
 const INDEX_BYTES_MAX = 160 * 1024 * 1024; // Shared limit when an index is expected: 1.5 times the largest message.
 const INDEX_WAIT_MS = 90_000; // After this time, no download still waits for a requested index.
-const IDLE_PING = Buffer.from("idle");
 
 export type LinkEvents = {
   /**
@@ -156,36 +154,34 @@ export type LinkOptions = {
   readonly events: LinkEvents;
 };
 
-type WebSocketConnection = PartialMessage & {
-  readonly socket: WebSocket;
-  /** The stream under the WebSocket, once connected. We cork it so that each event loop iteration makes one write. */
-  wire: Duplex | null;
-  /** The TCP socket. It is the same object as `wire` unless TLS is in use. */
-  raw: Socket | null;
-  corked: boolean;
-  /** Number of frames that are queued for sending. */
-  unsent: number;
-  /** Queued bytes that do not count towards the send queue limit (see `exemptBytesOf`). */
-  exemptBytes: number;
-  readonly conn: ConnId;
-  /** The remote host. Incoming IPv6 addresses are grouped by /64 prefix, since one machine may own the whole prefix. */
-  readonly host: string;
-  lastSeenAt: number;
-  /** When either side last sent a ping. */
-  pingedAt: number;
-  /** Total bytes sent on this connection when the ping timer last fired. */
-  sentBytes: number;
-  /**
-   * A large message is expected until this time. Infinite for outgoing connections, on which messages are responses.
-   */
-  expectLargeUntil: number;
-  /** The factor by which the limits of the send queue are raised. */
-  queueScale: number;
-  /** The slots of the streams beyond `FREE_STREAMS`. */
-  readonly streamSlots: ConnectionSlot[];
-  why: CloseReason;
-  declinedWith?: number | undefined;
-};
+type WebSocketConnection = PartialMessage &
+  Keepalive & {
+    readonly socket: WebSocket;
+    /** The stream under the WebSocket, once connected. We cork it so that each event loop iteration makes one write. */
+    wire: Duplex | null;
+    /** The TCP socket. It is the same object as `wire` unless TLS is in use. */
+    raw: Socket | null;
+    corked: boolean;
+    /** Number of frames that are queued for sending. */
+    unsent: number;
+    /** Queued bytes that do not count towards the send queue limit (see `exemptBytesOf`). */
+    exemptBytes: number;
+    readonly conn: ConnId;
+    /** The remote host. Incoming IPv6 addresses are grouped by /64 prefix, since one machine may own the whole prefix. */
+    readonly host: string;
+    /** Total bytes sent on this connection when the ping timer last fired. */
+    sentBytes: number;
+    /**
+     * A large message is expected until this time. Infinite for outgoing connections, on which messages are responses.
+     */
+    expectLargeUntil: number;
+    /** The factor by which the limits of the send queue are raised. */
+    queueScale: number;
+    /** The slots of the streams beyond `FREE_STREAMS`. */
+    readonly streamSlots: ConnectionSlot[];
+    why: CloseReason;
+    declinedWith?: number | undefined;
+  };
 
 export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
   const { events, localHost } = options;
@@ -242,12 +238,9 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
       if (link.socket.isPaused && sentBytes > link.sentBytes) link.lastSeenAt = now;
       link.sentBytes = sentBytes;
       link.lastSeenAt = Math.min(now, link.lastSeenAt + pausedMs);
-      if (now - link.lastSeenAt > SILENCE_TIMEOUT_MS) {
-        terminate(link, "silent");
-      } else if (now - link.pingedAt >= PING_AGE_MS) {
-        link.pingedAt = now;
-        link.socket.ping();
-      }
+      const action = checkKeepalive(link, now);
+      if (action === "close") terminate(link, "silent");
+      else if (action === "ping") link.socket.ping();
     }
   }, PING_MS);
   pingTimer.unref();
@@ -367,6 +360,7 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
       host,
       lastSeenAt: performance.now(),
       pingedAt: performance.now(),
+      isIdle: false,
       sentBytes: 0,
       partialBytes: 0,
       budget: unsolicitedBudget,
@@ -386,6 +380,7 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
       setPartialBytes(link, 0);
       // Our protocol has no text frames. Ignore them, as 0.6.12 does.
       if (!isBinary || !Buffer.isBuffer(data)) return;
+      resumeKeepalive(link);
       if (link.why === "asked") return; // `ws` continues to parse the data that it has already read.
       messageQueue.put(link, data);
       if (messageQueue.has(link)) socket.pause();
@@ -475,6 +470,13 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
       dial(conn, address, dialler?.wantsTls(address, tls) === true, dialler);
     },
     markIdle: (conn) => links.get(conn)?.socket.ping(IDLE_PING),
+    relaxKeepalive(conn) {
+      const link = links.get(conn);
+      if (link?.socket.readyState !== WebSocket.OPEN) return;
+      link.isIdle = true;
+      link.pingedAt = performance.now();
+      link.socket.ping(IDLE_PING);
+    },
     reserveStreams(conn, count) {
       const link = links.get(conn);
       if (link === undefined) return false;
@@ -491,8 +493,9 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
       const { socket } = link;
       if (requestsIndex === true)
         link.expectLargeUntil = Math.max(link.expectLargeUntil, performance.now() + INDEX_WAIT_MS);
+      resumeKeepalive(link);
       cork(link);
-      const exemptBytes = exemptBytesOf(bytes.length);
+      const exemptBytes = exemptBytesOf(link, bytes.length);
       link.unsent += 1;
       link.exemptBytes += exemptBytes;
       socket.send(bytes, { binary: true, compress: false, fin: true }, (failure) => {
@@ -531,7 +534,11 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
         listen(link, socket);
         const markIdle = (): void => slot.markIdle(() => terminate(link, "broken"));
         markIdle();
-        upgraded.on("ping", (data) => data.equals(IDLE_PING) && markIdle());
+        upgraded.on("ping", (data) => {
+          if (!data.equals(IDLE_PING)) return;
+          link.isIdle = true;
+          markIdle();
+        });
         upgraded.on("message", () => slot.markBusy()).once("message", () => tcpSlot?.markBusy());
         upgraded.on("message", (data) => {
           // If the budget is full, the connection keeps its slots. The kernel refuses the watch, and the client disconnects.
@@ -561,32 +568,11 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
  * a normal response, so we keep reading requests while two are in flight; otherwise the link would sit idle after each.
  * The kernel's flow control limits their memory.
  */
-function exemptBytesOf(bytes: number): number {
+function exemptBytesOf({ expectLargeUntil }: WebSocketConnection, bytes: number): number {
+  // Only an uploader sends several large blocks at once, and it has dialled the connection.
+  const dataBytesMax = expectLargeUntil === Infinity ? LARGE_RESPONSE_BYTES_MAX : LONG_RESPONSE_BYTES_MAX;
   const isLargeResponse =
     bytes > BLOCKS_RESPONSE_BYTES_MAX + RESPONSE_HEADER_BYTES &&
-    bytes <= LONG_RESPONSE_BYTES_MAX + RESPONSE_HEADER_BYTES;
+    bytes <= dataBytesMax + RESPONSE_HEADER_BYTES;
   return isLargeResponse ? bytes + RESPONSE_HEADER_BYTES - BLOCKS_RESPONSE_BYTES_MAX : 0;
-}
-
-/**
- * Returns a ping handler that keeps at most one pong in flight, and then answers only the latest ping (RFC 6455,
- * section 5.5.3). Pings that were queued behind a large frame arrive in a burst, and `ws` would close the connection at
- * the 61st.
- */
-function createPonger(socket: WebSocket): (data: Buffer) => void {
-  let sending = false;
-  let latest: Buffer | null = null;
-  const pong = (data: Buffer): void => {
-    sending = true;
-    socket.pong(data, undefined, () => {
-      sending = false;
-      const next = latest;
-      latest = null;
-      if (next !== null) pong(next);
-    });
-  };
-  return (data) => {
-    if (sending) latest = data;
-    else pong(data);
-  };
 }

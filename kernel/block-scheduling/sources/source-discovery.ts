@@ -7,7 +7,8 @@ import type { MonoMs } from "../../core/model/ids.ts";
 export const SOURCES_FRESH_MS = 1_000;
 const PROBE_MS = 200;
 const PROBE_MS_MAX = 3_000;
-const PROBES_PER_WAIT = 4;
+const BACKOFF_FACTOR = 1 / 4;
+const LARGE_CLUSTER_BACKOFF_FACTOR = 2;
 /** The fraction of `abandonMs` after which probes no longer back off. */
 const PROBE_BACKOFF_FRACTION = 0.75;
 
@@ -37,12 +38,18 @@ export function refreshSources(download: Download, view: DownloadContext): void 
  * because each probe may open a connection, and all waiting servers of a busy cluster send them.
  */
 export function scheduleProbe(download: Download, view: DownloadContext): void {
-  // Without neighbours, probes are the only way to find blocks.
-  const isUrgent =
-    isAboutToAbandon(download, view) || (download.phase.kind === "blocks" && !isAnnouncing(download));
-  const backoffMs = isUrgent ? 0 : (view.now - download.progress.lastProgressAt) / PROBES_PER_WAIT;
+  const waitedMs = view.now - download.progress.lastProgressAt;
+  const backoffMs = isAboutToAbandon(download, view) ? 0 : waitedMs * backoffFactorOf(download, view);
   const delayMs = Math.min(PROBE_MS_MAX, Math.max(PROBE_MS, Math.floor(backoffMs)));
   download.scheduler.probeAt = (view.now + delayMs) as MonoMs;
+}
+
+/** Returns the ratio of the interval between probes to the time that the download has already waited. */
+function backoffFactorOf(download: Download, { isLargeCluster }: DownloadContext): number {
+  if (isAnnouncing(download)) return BACKOFF_FACTOR;
+  // Without neighbours, a probe often finds blocks before gossip reports them, unless most peers are waiting too.
+  if (isLargeCluster) return LARGE_CLUSTER_BACKOFF_FACTOR;
+  return download.phase.kind === "blocks" ? 0 : BACKOFF_FACTOR;
 }
 
 /** A download is abandoned only after its sources have refused many probes, so a backoff must not delay those. */

@@ -61,6 +61,7 @@ import { handleRecordsResponse } from "../records/reconcile-logs.ts";
 import { hasFullAccess } from "../cluster/auth/read-authorisation.ts";
 import { decodeFrame, isResponse } from "../../core/wire/messages/frame-codec.ts";
 import type { Response, Notification, RequestId } from "../../core/wire/messages/message-types.ts";
+import { exceedsGossipFanout } from "../../gossip/peer-table.ts";
 
 export function handleConnectionClosed(node: NodeState, conn: ConnId): void {
   const connection = node.connections.conns.get(conn);
@@ -99,9 +100,13 @@ function forgetUploader(node: NodeState, conn: ConnId, tags: readonly RequestTag
 
 /** Closes surplus idle connections. They are forgotten at once, so that no request is sent on a closing connection. */
 export function closeIdleConnections(node: NodeState): void {
+  // A small cluster can afford frequent pings, which reveal a dead peer before the next change needs it.
+  const relaxKeepalive = (conn: ConnId): void => {
+    if (exceedsGossipFanout(node.gossip.view)) node.effects.push({ kind: "relax_keepalive", conn });
+  };
   const isFollowed = (conn: ConnId): boolean =>
     [...node.downloads.subscriptions.outgoing.values()].some((each) => each.conn === conn);
-  for (const conn of takeIdleConnections(node.connections, isFollowed)) {
+  for (const conn of takeIdleConnections(node.connections, isFollowed, relaxKeepalive)) {
     node.effects.push({ kind: "close", conn });
     handleConnectionClosed(node, conn);
   }

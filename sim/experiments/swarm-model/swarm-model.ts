@@ -411,6 +411,7 @@ function createFetchView(
     compressionRatioOf: () => 1,
     linkSpeedOf: () => null,
     supportsNonUtf8Names: () => true,
+    isLargeCluster: true,
     hasIndexMemory: () => true,
     waitsForVoters: () => false,
     waitsForHookState: () => false,

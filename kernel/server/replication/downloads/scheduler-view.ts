@@ -41,6 +41,7 @@ export function schedulerView(node: NodeState, blocks = 0): DownloadContext {
     prng: node.runtime.prng,
     features: node.config.features,
     out: [],
+    isLargeCluster: exceedsGossipFanout(node.gossip.view),
     candidates: (download) => candidatesFor(node, download),
     supportsNonUtf8Names: () => allPeersSupportNonUtf8(node),
     supports: (holder, feature) => sourceSupports(node, holder, feature),

@@ -20,6 +20,7 @@ import {
   stateOf,
   START_WALL_MS,
 } from "../node-rig.ts";
+import { scheduleProbe } from "../../../../kernel/block-scheduling/sources/source-discovery.ts";
 
 const { gossipFanout, gossipIntervalMs, quietAfterMs, quietFanout } = DEFAULT_LIMITS;
 const LARGE_PEER_COUNT = 3 * gossipFanout;
@@ -205,5 +206,23 @@ test.each([
     rig.upload(2, 1, "x", imageOf(2), START_WALL_MS + 1);
     rig.done("put_promise");
     expect(gossipPayloadOf(rig.node).isProgressUrgent).toBe(isUrgent);
+  },
+);
+
+test.each([
+  { peers: gossipFanout, delayMs: 200 },
+  { peers: LARGE_PEER_COUNT, delayMs: 2_000 },
+])(
+  "a download that has waited a second for blocks among $peers peers probes again after $delayMs ms",
+  ({ peers, delayMs }) => {
+    const rig = rigWithPeers(peers);
+    rig.open(2);
+    rig.upload(2, 1, "x", imageOf(2), START_WALL_MS + 1);
+    rig.done("put_promise");
+    rig.prepare(imageOf(2), 1, [0]);
+    const download = rig.node.downloads.running.get(IMAGE_PATH);
+    const view = { ...schedulerView(rig.node), now: download.progress.lastProgressAt + 1_000 };
+    scheduleProbe(download, view);
+    expect(download.scheduler.probeAt - view.now).toBe(delayMs);
   },
 );

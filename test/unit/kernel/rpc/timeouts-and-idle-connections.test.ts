@@ -16,12 +16,12 @@ import { addressOf, pathOf } from "../node-rig.ts";
 
 const at = (ms: number) => ms as MonoMs;
 
-function connect(count: number) {
-  const table = createConnectionTable<string>(DEFAULT_LIMITS, []);
+function connect(count: number, offer?: string) {
+  const table = createConnectionTable<string>(DEFAULT_LIMITS, ["follow"]);
   const conns = Array.from({ length: count }, (_, peer) => {
     const address = addressOf(peer + 1);
     const conn = connectionTo(table, address, at(0), []) as ConnId;
-    handleConnOpened(table, { kind: "conn_open", conn, address, side: "dialled" }, at(0), []);
+    handleConnOpened(table, { kind: "conn_open", conn, address, side: "dialled", offer }, at(0), []);
     return conn;
   });
   const send = (conn: ConnId, now: number) =>
@@ -54,7 +54,28 @@ test("raises the timeout after a late response, but not after silence, and lower
 test("closes idle connections beyond eight, except those with a request or a subscription", () => {
   const { table, conns, conn, send } = connect(11);
   send(conn, 0);
-  const rounds = Array.from({ length: 10 }, () => takeIdleConnections(table, (id) => id === conns[1]));
+  const rounds = Array.from({ length: 10 }, () =>
+    takeIdleConnections(
+      table,
+      (id) => id === conns[1],
+      () => {},
+    ),
+  );
   expect(rounds.slice(0, 9).flat()).toEqual([]);
   expect(rounds[9]).toEqual(conns.slice(2, 5));
+});
+
+test.each([
+  ["follow", [2, 6]],
+  [undefined, []],
+])("with the offer %s, relaxes the keep-alive of an unused connection in rounds %j", (offer, expected) => {
+  const { table, conns, conn, send } = connect(2, offer);
+  const relaxed = [];
+  for (let round = 1; round <= 12; round++) {
+    if (round === 4) send(conn, 0);
+    if (round === 5) completeRpcRequest(table, conn, 1);
+    const isNeeded = (id) => id === conns[1];
+    expect(takeIdleConnections(table, isNeeded, () => relaxed.push(round))).toEqual([]);
+  }
+  expect(relaxed).toEqual(expected);
 });

@@ -191,6 +191,20 @@ test("keeps its WebSocket connections after a pause of this process that is long
   expect(side.events).toEqual(["open 2 accepted 127.0.0.1"]);
 });
 
+test("an idle WebSocket connection is not pinged, and times out as usual after its next message", async () => {
+  const side = await openEndpoint("127.0.0.1");
+  const [idle, other] = [await connectClient(side.address), await connectClient(side.address)];
+  const pings = new Map([idle, other].map(({ client }) => [client, 0]));
+  for (const client of pings.keys()) client.on("ping", () => pings.set(client, pings.get(client) + 1));
+  idle.client.ping("idle");
+  await until(() => pings.get(other.client) >= 3);
+  expect([pings.get(idle.client), side.events.length]).toEqual([0, 2]);
+  idle.client.pause();
+  side.links.send(2 as ConnId, new Uint8Array(1));
+  await until(() => side.events.includes("closed 2 silent"));
+  expect(pings.get(other.client)).toBeLessThan(9);
+}, 30_000);
+
 test("reports a dial to a closed port as refused", async () => {
   const one = await openEndpoint("127.0.0.1");
   one.links.dial(1 as ConnId, "127.0.0.1:1" as Address);
