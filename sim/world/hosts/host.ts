@@ -296,6 +296,7 @@ export function createHost(spec: HostSpec, environment: HostEnvironment): Host {
           else tamper.frameOut(bytes, conn, onSent);
         },
         close: (conn) => links.close(endpoint, conn),
+        relaxKeepalive: (conn) => links.relaxKeepalive(endpoint, conn),
       },
       names: {
         resolve: (text, done) => network.resolve(endpoint, text, (found) => complete(() => done(found))),
@@ -363,6 +364,7 @@ export function createHost(spec: HostSpec, environment: HostEnvironment): Host {
         dial: counting((...args) => connections.dial(...args)),
         send: counting((...args) => connections.send(...args)),
         close: counting((conn) => connections.close(conn)),
+        relaxKeepalive: counting((conn) => connections.relaxKeepalive?.(conn)),
       },
       storage: {
         run: counting((request, done, onProgress) =>

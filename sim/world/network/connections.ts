@@ -33,6 +33,7 @@ import { MILLISECOND, SECOND } from "../hosts/timeline.ts";
 
 const HANDSHAKE_TIMEOUT_MICROS = 3 * SECOND;
 const IDLE_TIMEOUT_MICROS = 5 * SECOND;
+const RELAXED_TIMEOUT_MICROS = 25 * SECOND;
 const PING_INTERVAL_MICROS = 1 * SECOND; // Interval between pings and between idle checks.
 const PROGRESS_INTERVAL_MICROS = 100 * MILLISECOND; // Interval at which a client is notified of progress on a partly received frame.
 /** Above the size of an ordinary response, a server is notified too, as is any process whose own link delays the frame. */
@@ -64,6 +65,7 @@ type ConnectionEnd = {
   isMtuBlocked: boolean;
   /** The time at which the other end of the connection went silent, or null if it is responsive. */
   silentSince: number | null;
+  isRelaxed: boolean;
   /** The close reason that the other end sees after this end has closed. */
   closeReason: "closed" | "broken";
   isClosePending: boolean;
@@ -91,6 +93,8 @@ export type ConnectionTable = {
   /** Sends a frame. `sent` is called when the frame has left the sender's uplink, if the connection is still open. */
   send(endpoint: NetworkEndpoint, conn: ConnId, bytes: Uint8Array, sent?: () => void): void;
   close(endpoint: NetworkEndpoint, conn: ConnId): void;
+  /** Makes both ends slow to notice that the other has disappeared, until each sends or receives a frame. */
+  relaxKeepalive(endpoint: NetworkEndpoint, conn: ConnId): void;
   /** Closes all connections of a process that has exited, without notifying that process. */
   drop(endpoint: NetworkEndpoint): void;
   /** Resets every connection between two hosts, notifying both ends. Returns the number of connections. */
@@ -228,6 +232,7 @@ export function createConnectionTable(
     const found = endOf(endpoint, conn);
     if (found === undefined || found.end.state !== "open") return;
     const { link, end: from } = found;
+    resumeKeepalive(link, from);
     const to = otherEnd(link, from);
     const rule = network.ruleOf(endpoint, to.endpoint);
     const stream = endpoint.frames.next(to.endpoint.index, to.endpoint.name);
@@ -292,6 +297,7 @@ export function createConnectionTable(
   }
 
   function arrive(link: SimConnection, to: ConnectionEnd, packed: PackedMessage): void {
+    if (to.silentSince === null) resumeKeepalive(link, to);
     if (to.state === "ended") return;
     if (packed.length > FRAME_BYTES_MAX) return end(link, to, "broken");
     const from = otherEnd(link, to).endpoint;
@@ -388,10 +394,20 @@ export function createConnectionTable(
     const check = (): void => {
       if (each.state !== "open" || each.silentSince !== since) return;
       if (each.endpoint.state === "paused") return timeline.after(PING_INTERVAL_MICROS, check); // A paused process does not time out.
+      if (each.isRelaxed && timeline.now() - since < RELAXED_TIMEOUT_MICROS)
+        return timeline.after(PING_INTERVAL_MICROS, check);
       reportFault("silent", link, each, new Uint8Array(0));
       end(link, each, "silent");
     };
     timeline.after(IDLE_TIMEOUT_MICROS + randomBelow(stream, PING_INTERVAL_MICROS), check);
+  }
+
+  function resumeKeepalive(link: SimConnection, each: ConnectionEnd): void {
+    if (!each.isRelaxed) return;
+    each.isRelaxed = false;
+    if (each.silentSince === null) return;
+    each.silentSince = null;
+    startIdleTimeout(link, each);
   }
 
   function flush(link: SimConnection, each: ConnectionEnd): void {
@@ -431,6 +447,11 @@ export function createConnectionTable(
     close(endpoint, conn) {
       const found = endOf(endpoint, conn);
       if (found !== undefined) end(found.link, found.end, "asked");
+    },
+    relaxKeepalive(endpoint, conn) {
+      const found = endOf(endpoint, conn);
+      if (found === undefined || found.end.silentSince !== null) return;
+      found.link.dialler.isRelaxed = found.link.acceptor.isRelaxed = true;
     },
     drop(endpoint) {
       for (const { link, end: each } of ends.get(endpoint)?.values() ?? []) {
@@ -483,6 +504,7 @@ function newEnd(endpoint: NetworkEndpoint, conn: ConnId): ConnectionEnd {
     flushing: false,
     isMtuBlocked: false,
     silentSince: null,
+    isRelaxed: false,
     closeReason: "closed",
     isClosePending: false,
     vanished: false,

@@ -57,10 +57,10 @@ test("after the first long frame, a long payload arrives as one chunk and is rep
   expect(received.chunks.at(-1)?.buffer.byteLength).toBe(LONG_BYTES);
 });
 
-test("does not allocate a payload that is longer than a long response in advance", async () => {
+test("does not allocate a payload that is longer than the longest response in advance", async () => {
   const { received, send } = await openPair();
   await send(frameOf(LONG_BYTES, false));
-  await send(frameOf(2_000_000, false).subarray(0, 100_000));
+  await send(frameOf(5_000_000, false).subarray(0, 100_000));
   expect(received.withheld).toBe(0);
 });
 
