@@ -9,6 +9,7 @@
  * An upload with one connection relies on that server to pass the version on, which a partition prevents. It therefore
  * also selects the servers that have no download, or a stalled one, once the upload has stopped advancing. So does an
  * upload that has lost all its connections, for example because its servers have moved, since it then gets no receipts.
+ * Any upload selects a server whose gossip does not reach a peer, because that gossip carries its receipt.
  *
  * No server is selected until another one has committed the version. From then on the version spreads by anti-entropy,
  * which ignores the `oldImage` condition, so a direct offer omits it too. Otherwise a server that also missed the
@@ -40,7 +41,9 @@ function needsOffer(
 ): boolean {
   const { job, discovered, receipts, aborted, supersededAt, activity, cluster } = transfer;
   const isDisconnected = now.mono - (transfer.disconnectedSince ?? now.mono) >= LAG_MS;
-  const isOverdue = (config.connections === 1 || isDisconnected) && now.mono - activity.at >= LAG_MS;
+  const isCutOff = server.silence?.contact === "tcp_only";
+  const isOverdue =
+    (config.connections === 1 || isDisconnected || isCutOff) && now.mono - activity.at >= LAG_MS;
   // An older server may not compare timestamps, so an offer without a condition could replace a newer version.
   const isLagging = isOverdue && supersededAt === null && server.features.includes("votes");
   if (!isLagging && !server.problems.some(({ about }) => about === `download ${job.path}`)) return false;
