@@ -80,10 +80,18 @@ export class CommandFacts {
   }
 
   reported(report: UploaderReport): void {
+    if (report.type === "unguarded" && report.isUnconditional) this.#recordWarning("unconditional");
     if (report.type !== "finished") return;
     this.#taskEndedAt = this.#cluster.model.env.now();
     if (report.ok || !this.#hasDeployed || this.#command.undoable === null || this.#undo !== null) return;
     this.beginUndo();
+  }
+
+  #recordWarning(warning: string): void {
+    const deployment = this.#cluster.model.deployments.get(this.#command.host);
+    if (deployment === undefined) return;
+    const warnings = [...deployment.warnings, warning];
+    this.#cluster.monitor.record({ kind: "deployment_updated", deployment: { ...deployment, warnings } });
   }
 
   beginUndo(): void {
