@@ -99,10 +99,9 @@ export function planRollbackFrom(
     (each) => each && !isFaulty(each) && containment(each.image) !== "no",
   );
   if (changed) return { kind: "faulty_changed", name, ...describeChangedBuild(history, faulty, changed) };
-  const holders = responding.filter((server) =>
-    imagesOn(server).some((image) => containment(image) === "yes"),
-  );
-  if (isFaulty(newest) || isFaulty(current) || (isInRollout(history) && holders.length > 0)) {
+  const hasBuild = (image: ImageId): boolean => containment(image) === "yes";
+  const isSpreading = isInRollout(history) && responding.some((server) => imagesOn(server).some(hasBuild));
+  if (isFaulty(newest) || isFaulty(current) || isSpreading) {
     const trusted = filterTrustedVersions(versions, request);
     const avoided = findSuspectImages(history, faulty);
     const target = named ?? chooseTargetAvoiding(history, avoided, trusted);
@@ -138,6 +137,13 @@ export function planRollbackFrom(
     const plan = { history, target: current, from: failed.image, job, isReversible: false, outdated: silent };
     return { plan: { ...plan, action: "cancel" }, warnings: [] };
   }
+  // A server that is behind may serve an older client's change to the build, which states no origin.
+  const mayHaveBuild = (image: ImageId): boolean =>
+    containment(image) === "unknown" &&
+    versions.some((each) => each.image === image && each.timestamp < (current?.timestamp ?? 0));
+  const holders = responding.filter((server) =>
+    imagesOn(server).some((each) => hasBuild(each) || mayHaveBuild(each)),
+  );
   if (isConfirmed(request, responding.length - holders.length, history))
     return { kind: "not_live", name, isKnown: builds.size > 0, current: current ?? null, holders, silent };
   if (holders.length === 0 || current === undefined)
