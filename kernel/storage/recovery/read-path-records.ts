@@ -55,6 +55,8 @@ export type PathRecords = {
   floorUnread: boolean;
   /** True if a state file exists but could not be read. */
   stateUnread: boolean;
+  /** True if an upload record exists but could not be read, so its commit may have switched the tree. */
+  pendingUnread: boolean;
 };
 
 export type BaseDirectoryRecords = {
@@ -103,9 +105,10 @@ export function* readRecords(
     if (done === null) unreadable = true;
     if (done === null && role.of === "floor") record.floorUnread = true;
     if (done === null && role.of === "state") record.stateUnread = true;
-    if (hasAnyRecord(record)) records.set(image, record);
+    if (done === null && role.of === "promised") record.pendingUnread = true;
+    records.set(image, record);
   }
-  const sorted = [...records.values()].toSorted((a, b) => compareVPath(a.path, b.path));
+  const sorted = [...records.values()].filter(hasAnyRecord).toSorted((a, b) => compareVPath(a.path, b.path));
   return { records: sorted, unreadable, otherDepthNames };
 }
 
@@ -129,6 +132,7 @@ function emptyRecordsOf(path: VPath): PathRecords {
     treeMillis: null,
     floorUnread: false,
     stateUnread: false,
+    pendingUnread: false,
   };
 }
 

@@ -167,6 +167,8 @@ export function* recoverImage(
     isOther = isOtherTree(record, status, recovery.needsExactTimes);
     if (isOther && !missing && status !== null && hasAssignedTime(status))
       isOther = !(yield* orElse(false, restoreLostFloor(recovery, base, states, record, status)));
+    // Only the floor and the upload record can show that a commit has switched the tree.
+    isOther ||= record.committed !== null && record.treeTime === null && record.pendingUnread;
     // Loading an index is expensive, so only a modified tree or an interrupted repair is examined.
     const isModified = isOther || (record.treeTime !== null && status !== null && !hasAssignedTime(status));
     const image = record.committed?.image;
