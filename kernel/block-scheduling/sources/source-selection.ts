@@ -11,7 +11,7 @@ import { MASK_WHOLE } from "../../core/wire/packets/packet-codec.ts";
 import type { UploadShare } from "../../core/wire/messages/message-types.ts";
 import type { PieceLayout } from "./image-shares.ts";
 import type { BlockSourceId } from "../blocks/block-states.ts";
-import { type PackedIndex } from "../../core/index/packed.ts";
+import type { PackedIndex } from "../../core/index/packed.ts";
 import { uploadScaleOf } from "../../core/index/block-size.ts";
 
 /** A client or server that may have the image being downloaded. `dispatch/step.ts` supplies these candidates. */

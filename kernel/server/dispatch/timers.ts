@@ -254,7 +254,9 @@ function pollIfDue(node: NodeState): void {
   const { limits } = node.config;
   const lastSeenAt = node.gossip.view.lastPacketAt;
   const isSilent = lastSeenAt === null || node.now.mono - lastSeenAt > limits.silenceMs;
-  if (node.now.mono < node.runtime.pollAt) return;
+  // Silence that begins after a poll cuts the long interval short.
+  const waitMs = node.runtime.pollAt - node.now.mono;
+  if (waitMs > 0 && (!isSilent || waitMs <= limits.silenceMs)) return;
   node.runtime.pollAt = (node.now.mono + (isSilent ? limits.silenceMs : limits.listingIntervalMs)) as MonoMs;
   pollPeerDigests(node);
 }
