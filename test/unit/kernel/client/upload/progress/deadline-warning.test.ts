@@ -11,7 +11,7 @@ test.each([
   ["the deadline has passed", 60_000, { remainingMs: 1, held: 0 }, 0],
 ])("reports `deadline_at_risk` at most once if %s", (_, at, progress, count) => {
   const upload = uploadTo(["open"], { deadlineMs: 60_000, at });
-  for (const _round of [1, 2]) warnAboutDeadline(upload.state, upload.transfer, progress);
+  for (let round = 0; round < 2; round++) warnAboutDeadline(upload.state, upload.transfer, progress);
   const warning = { type: "deadline_at_risk", remainingMs: progress.remainingMs, leftMs: 60_000 - at };
-  expect(upload.take()).toMatchObject(Array(count).fill(warning));
+  expect(upload.take()).toMatchObject(count === 0 ? [] : [warning]);
 });
