@@ -9,6 +9,7 @@ import { tree } from "../fixtures/file-tree.ts";
 import { sampleSite } from "../fixtures/sample-trees.ts";
 import { expectSameJson } from "../harness/assertions.ts";
 import { faultHandledByRow } from "../harness/faults.ts";
+import { parseFeaturesHeader } from "../../../../kernel/core/features/handshake-header.ts";
 
 const PATH = "/site/current";
 const DISABLE_ALL_FEATURES = FEATURES.flatMap((feature) => ["--disable-feature", feature]);
@@ -27,7 +28,12 @@ export const FEATURE_ROWS: readonly InteropRow[] = [
     cluster: "sos",
     needs: [...requiresOfServers("--disable-feature"), ...requiresOfClient("--disable-feature")],
     async run(harness) {
-      harness.setup(2).options = DISABLE_ALL_FEATURES;
+      // An earlier release refuses to disable a feature that it does not know.
+      await harness.start(2);
+      const { serverFeatures } = await RawClient.connect(harness, 2, FEATURES_HEADER);
+      const known = parseFeaturesHeader(String(serverFeatures));
+      await harness.stop(2, "SIGTERM");
+      harness.setup(2).options = known.flatMap((feature) => ["--disable-feature", feature]);
       await harness.startAll();
       await harness.upload("append", SMALL_FILES, PATH, harness.hosts(1), { options: DISABLE_ALL_FEATURES });
       await harness.waitForImage(PATH, SMALL_FILES);
