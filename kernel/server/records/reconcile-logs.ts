@@ -22,7 +22,7 @@ import {
   type LogReconciliation,
   type RecordsState,
 } from "../state/replication/records.ts";
-import { markReconciled } from "./log-store.ts";
+import { markReconciled, saveErrorOf } from "./log-store.ts";
 import { receiveRecords } from "./receive-records.ts";
 
 export const REPORTED_MAX = 16;
@@ -54,6 +54,22 @@ export function requestLogComparison(node: NodeState, address: Address): void {
   const seenAt = peerAt(node.gossip.view, address)?.lastSeenAt ?? -Infinity;
   if (node.now.mono - seenAt > node.config.limits.silenceMs)
     handlePeerLogDigest(node, address, UNKNOWN_DIGEST);
+}
+
+/** Compares our logs with those of one of these peers, without waiting for its gossip. */
+export function forceLogComparison(node: NodeState, addresses: readonly Address[]): void {
+  for (const address of addresses) handlePeerLogDigest(node, address, UNKNOWN_DIGEST);
+  compareLogs(node);
+}
+
+/** Returns true until the pending comparisons have ended, and the log of this directory is durable or cannot be written. */
+export function isFetchingRecords({ records: state }: NodeState, key: string): boolean {
+  const log = state.directories.get(key);
+  return (
+    (log !== undefined && saveErrorOf(log) === null && (log.unsaved.size > 0 || log.saving !== null)) ||
+    state.reconciliation !== null ||
+    [...state.reported.values()].some((digest) => !isReconciled(state, digest, state.digest))
+  );
 }
 
 function isReconciled({ reconciled }: RecordsState, theirs: string, ours: string | undefined): boolean {

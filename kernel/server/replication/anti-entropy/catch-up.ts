@@ -319,5 +319,5 @@ export function catchUpObstacleOf(node: NodeState, needsAllPaths = true): string
   const waitedMs = node.runtime.clock.mono - (waitingSince ?? node.runtime.clock.mono);
   const hasData = countStoredPaths(node) > 0 && (!needsAllPaths || downloadingPaths(node).length === 0);
   if (hasData && waitedMs >= (hasMajority ? MINORITY_TIMEOUT_MS : MAJORITY_TIMEOUT_MS)) return null;
-  return `${expected - reported} of the other servers have not reported their versions yet`;
+  return `${expected - reported} of the listed servers have not reported their versions yet`;
 }

@@ -5,7 +5,7 @@
  * it and our tombstone covers the record, the record is deleted: the tombstone refuses every grant that it would refuse.
  */
 import { sample } from "../../../core/base/prng.ts";
-import { keyOf, type VPath } from "../../../core/model/ids.ts";
+import { keyOf, type VPath, type Address } from "../../../core/model/ids.ts";
 import type { VersionId, VoteRecord } from "../../../core/model/votes.ts";
 import { type PathVersion, STATUS_VERSIONS_MAX } from "../../../core/wire/messages/vote-types.ts";
 import { getEntry, headOf } from "../../../reconciliation/catalog.ts";
@@ -18,6 +18,8 @@ import { isMajority, type PollSummary } from "./poll-summary.ts";
 import { isAmong } from "./epoch-order.ts";
 import { isActiveVoter } from "./register.ts";
 import { versionFor } from "../../state/path-state.ts";
+import { forceLogComparison, isFetchingRecords } from "../../records/reconcile-logs.ts";
+import { listedAddress } from "./voter-list.ts";
 
 /** A record is kept for this long after its last reservation, whose client may still request the outcome. */
 const RECORD_AGE_MS_MIN = 60_000;
@@ -77,6 +79,16 @@ export function unbackedVersionsOf(node: NodeState, directory: DirectoryVotes): 
   }));
 }
 
+/**
+ * A version that no server has was probably deleted. We fetch the logs first, because the delete record must outlive the
+ * previous voters. Otherwise a server that was down could bring the path back.
+ */
+function stopAwaitingImages(node: NodeState, directory: LoadedVotes, sources: readonly Address[]): void {
+  if (!directory.hasRequestedLogs) forceLogComparison(node, sources);
+  directory.hasRequestedLogs = isFetchingRecords(node, directory.key);
+  if (!directory.hasRequestedLogs) updateVoterState(directory, { needsImages: false });
+}
+
 export function settleUnbackedRecords(
   node: NodeState,
   directory: LoadedVotes,
@@ -92,8 +104,14 @@ export function settleUnbackedRecords(
   const isConclusive =
     [...replies.values()].every(({ kind }) => kind !== "pending") &&
     (previous === undefined || isMajority(previous, (member) => isAmong(responses, member)));
-  if (directory.stored.needsImages && held.size === 0 && isConclusive)
-    updateVoterState(directory, { needsImages: false });
+  if (directory.stored.needsImages && held.size === 0 && isConclusive) {
+    const sources = responses.filter((each) => previous === undefined || isAmong(previous, each));
+    stopAwaitingImages(
+      node,
+      directory,
+      sources.flatMap(({ from }) => listedAddress(node, from) ?? []),
+    );
+  }
   if (voters.length === 0 || voters.some(({ status }) => status === null)) return;
   for (const { path, version } of operation.versions) {
     const record = directory.records.get(path);

@@ -171,6 +171,8 @@ export type DirectoryVotes = {
   isAttached: boolean;
   /** True once a voter that we do not list has polled us, because it may need us to take over its seat. */
   isInvited: boolean;
+  /** True once we have requested the logs of the previous voters, because none of them has a version that we are missing. */
+  hasRequestedLogs: boolean;
   /** True if the next poll of all peers may create the first epoch, although no client is waiting. */
   isFounding: boolean;
   /** When the directory's first version stops waiting for a silent server, or null if it is not waiting. */
@@ -265,6 +267,7 @@ export function openDirectoryVotes(votes: VotesState, key: string): DirectoryVot
     foreign: new Set(),
     isAttached: false,
     isInvited: false,
+    hasRequestedLogs: false,
     isFounding: false,
     firstSwitchAt: null,
     endangeredSince: null,

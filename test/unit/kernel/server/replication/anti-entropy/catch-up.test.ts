@@ -62,7 +62,7 @@ function offer(rig: Rig, peer: number, listing: Listing): void {
 
 const MISSING_DATA = "catching up: other servers have versions that this server does not have yet";
 const waitingFor = (count: number): string =>
-  `catching up: ${count} of the other servers have not reported their versions yet`;
+  `catching up: ${count} of the listed servers have not reported their versions yet`;
 
 describe("a new server", () => {
   test("is caught up only once it has committed its peers' version, and stays so during later deployments", () => {
