@@ -84,7 +84,13 @@ export const foundedErrors: InvariantFactory = ({ model }) => {
   const problemsAt = perProcess(() => new Map<string, Set<unknown>>());
   /** The paths that a client has sent straight to a server. No peer can keep these from a 0.6.12 server. */
   const uploaded = new Set<string>();
+  /** By server, the paths whose upload it has stored. A copy of its disk has them too, and no peer has sent those. */
+  const stored = new Map<string, Set<string>>();
   return {
+    onFact(fact) {
+      if (fact.kind === "disk_replaced" && fact.origin !== null)
+        for (const path of stored.get(fact.origin) ?? []) uploaded.add(locationKey(fact.host, path));
+    },
     onLog(host, { mark, fields, path, image, reason }) {
       const { name } = host;
       if (!model.servers.has(name)) return;
@@ -123,6 +129,8 @@ export const foundedErrors: InvariantFactory = ({ model }) => {
         texts.add(fields["what"]);
       }
       if (mark === "upload_accepted" || mark === "upload_refused") uploaded.add(locationKey(name, path));
+      if (mark === "upload_accepted" || mark === "upload_learnt")
+        getOrCreate(stored, name, () => new Set()).add(path);
       const isFatal = mark === "download_resting" && about === "index_not_text" && model.config(name).isOld;
       if (isFatal && !uploaded.has(locationKey(name, path)) && hasTrueMessages(model))
         throw new Violation("old_server_ended", `${name} runs 0.6.12, but a peer sent it ${path}`);
