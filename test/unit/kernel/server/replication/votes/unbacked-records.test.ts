@@ -56,7 +56,27 @@ test.each([
   ["most are silent", { epoch: successorOf([1, 7, 8], [0]) }, true],
   ["a reset has given up on those", { epoch: successorOf([1, 7, 8], [0], { isForced: true }) }, false],
 ])("a voter waits for images that may still exist: %s", (_, options, expected) => {
-  expect(settle({ stored: { needsImages: true }, ...options }).stored.needsImages).toBe(expected);
+  const { node, directory, round, poll } = pollOf({
+    records: [RECORD],
+    stored: { needsImages: true },
+    ...options,
+  });
+  settleUnbackedRecords(node, directory, round, poll);
+  node.records.reconciliation = null;
+  node.records.reported.clear();
+  settleUnbackedRecords(node, directory, round, poll);
+  expect(directory.stored.needsImages).toBe(expected);
+});
+
+test("a voter compares logs with a previous voter before it gives up on an image that no host has", () => {
+  const { node, directory, round, poll } = pollOf({
+    records: [RECORD],
+    stored: { needsImages: true },
+    epoch: successorOf([1, 2, 8], [0]),
+  });
+  for (let polls = 0; polls < 2; polls++) settleUnbackedRecords(node, directory, round, poll);
+  expect(node.records.reconciliation).not.toBeNull();
+  expect(directory.stored.needsImages).toBe(true);
 });
 
 test.each([
