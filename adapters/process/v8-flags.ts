@@ -4,17 +4,20 @@
  * - Heap growth. Blocks live outside the heap but count towards its limit. With a 9 MB heap, V8 collected garbage after
  *   every 10 MB of blocks, which took a sixth of a client's CPU time for a large file. We let the heap grow further
  *   between collections.
- * - Interrupt budget. Node 20 repeatedly recompiles functions as they get hotter, in every thread, which took a quarter
- *   of the CPU time of an upload of 20,000 small files. A larger budget delays that. Newer versions have an
- *   intermediate compiler and no such flag.
+ * - Optimisation thresholds. V8 recompiles functions as they get hotter, in every thread, and most of ours run too briefly
+ *   to repay that. Higher thresholds save 10 to 20% of the CPU time of a site's deployment. Node.js 20 has a single
+ *   threshold, the interrupt budget.
  * - Young generation. By default it grows to 32 MB, which stay resident. Each block creates only a few short-lived
  *   objects, so 2 MB is just as fast.
  */
 import { setFlagsFromString } from "node:v8";
 
 const V8_WITH_INTERRUPT_BUDGET = /^11\./;
+const V8_OF_NODE_26 = 14;
 /** Bytes of bytecode that a function executes before V8 considers optimising it. The default is 67,584. */
 const INTERRUPT_BUDGET_BYTES = 1_500_000;
+/** Invocations after which each compiler optimises a function, or a running loop (`osr`). The defaults are 100 to 3,000. */
+const INVOCATION_COUNTS = { maglev: 8_000, "maglev-osr": 1_000, turbofan: 100_000, osr: 10_000 };
 
 /**
  * Percentage by which the heap may grow beyond its live size before the next garbage collection. V8's default is at
@@ -35,6 +38,9 @@ export function tuneV8(): void {
   limitYoungGeneration();
   if (V8_WITH_INTERRUPT_BUDGET.test(process.versions.v8))
     setFlagsFromString(`--interrupt-budget=${INTERRUPT_BUDGET_BYTES}`);
+  else if (Number.parseInt(process.versions.v8, 10) >= V8_OF_NODE_26)
+    for (const [compiler, count] of Object.entries(INVOCATION_COUNTS))
+      setFlagsFromString(`--invocation-count-for-${compiler}=${count}`);
 }
 
 /** A server calls this before it starts its threads. */
