@@ -64,13 +64,18 @@ test("rejects a replayed old upload after the state file is corrupted, and repor
   await rig.start(1);
   expect(await replay(old)).toMatchObject({ accepted: false, reason: "older_than_present" });
   expect(servedContent()).toBe("new");
-  expect(await problems()).toEqual([
-    expect.stringMatching(
-      /app\.state cannot be read as a state.*the state file of the last deployed version.*is missing/,
-    ),
-  ]);
+  const corrupted = expect.stringMatching(
+    /app\.state cannot be read as a state.*the state file of the last deployed version.*is missing/,
+  );
+  expect(await problems()).toContainEqual(corrupted);
+  // The server examines trees without a state file once per gossip round, so this second problem begins and ends later.
+  await expect
+    .poll(async () => (await problems()).toSorted())
+    .toEqual([expect.stringContaining("has files that belong to no version"), corrupted]);
   await publish("new");
-  expect([servedContent(), await problems()]).toEqual(["new", []]);
+  expect(servedContent()).toBe("new");
+  expect(await problems()).not.toContainEqual(corrupted);
+  await expect.poll(() => problems()).toEqual([]);
 });
 
 test("restores a corrupted state file from a peer", { tags: "extended" }, async () => {
