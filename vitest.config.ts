@@ -100,6 +100,9 @@ const STORIES = {
  */
 const WAITING = { maxWorkers: 5, sequence: { groupOrder: 1 } };
 
+/** The tests of `npm test` are short, so most optimisations by V8 would cost more CPU time than they save. */
+const BRIEF = { execArgv: ["--invocation-count-for-maglev=4000", "--invocation-count-for-turbofan=100000"] };
+
 /** Suites that repeat files of the others. Only `--mode` selects one, so that naming a file runs it once. */
 const REPEATED: Readonly<Record<string, TestProjectConfiguration[]>> = {
   portable: [{ extends: true, test: { name: "portable", include: PORTABLE, env: { CIRUELA_TEST_HIDE_KOFFI: "1" } } }],
@@ -127,8 +130,8 @@ export default defineConfig(({ mode }) => ({
     sharedViteServer: false,
     fsModuleCache: false,
     projects: REPEATED[mode] ?? [
-      { extends: true, test: { name: "quick", include: ["test/**/*.{test.ts,story}"], exclude: [...LONG, ...ALONE] } },
-      { extends: true, test: { name: "alone", include: ALONE, isolate: true, server: { deps: { inline: [/\.ts$/] } } } },
+      { extends: true, test: { name: "quick", include: ["test/**/*.{test.ts,story}"], exclude: [...LONG, ...ALONE], ...BRIEF } },
+      { extends: true, test: { name: "alone", include: ALONE, isolate: true, server: { deps: { inline: [/\.ts$/] } }, ...BRIEF } },
       { extends: true, test: { name: "long", include: LONG, ...WAITING } },
     ],
   },
