@@ -78,7 +78,7 @@ import { countCommitted, receiptCountOf } from "../replication/votes/register.ts
 import { refreshMounts } from "../monitoring/problems/mount-points.ts";
 import { type NodeState, logEvent } from "../state/node-state.ts";
 import { resolveMissing } from "../maintenance/scrub/missing-paths.ts";
-import { forgetUnsettledPaths } from "../maintenance/scrub/unrecorded-trees.ts";
+import { endExamination, forgetUnsettledPaths } from "../maintenance/scrub/unrecorded-trees.ts";
 import { closeLog } from "../records/log-store.ts";
 import { respondToWaitingClients } from "../replication/serving/serve-records.ts";
 import { confirmedImageAt } from "../replication/serving/confirmation.ts";
@@ -370,6 +370,7 @@ function updateCopyHealth(node: NodeState, event: EventExcept<"superseded" | "re
   if (node.scrub.damaged.has(path) && skipsFiles) scrubFirst(node.scrub, [path]);
   clearScrubState(node.scrub, path);
   resolveMissing(node, path);
+  if (event.kind === "committed") endExamination(node, path);
 }
 
 function updateProblems(node: NodeState, event: ChangeEvent): void {

@@ -39,7 +39,7 @@ export function examineUnsettledPaths(node: NodeState): void {
     if (running >= EXAMINATIONS_MAX) return;
     const [{ committed, pending }, directory] = [getEntry(catalog, path), directoryFor(node.config, path)];
     if (committed !== null || typeof directory === "string") {
-      settle(node, path);
+      endExamination(node, path);
       continue;
     }
     // A download will replace the tree. After a deletion, its client waits to learn whether there is one.
@@ -83,8 +83,8 @@ function applyExamination(
 ): void {
   // Startup has already reported the images of another `num-levels`.
   if (result.ok ? result.value.kind === "done" : result.code === "images_of_other_levels")
-    return settle(node, path);
-  if (getEntry(node.catalog, path).committed !== null) return settle(node, path);
+    return endExamination(node, path);
+  if (getEntry(node.catalog, path).committed !== null) return endExamination(node, path);
   setTreeState(node.catalog, path, result.ok ? "unrecorded" : "unknown");
   examination.dueAt = nextRetryAt(examination.tries++, node.now);
   // The next attempt usually overcomes an error, or applies a deletion that had to wait for the log.
@@ -122,11 +122,12 @@ export function awaitsDeletionOfTree(node: NodeState): boolean {
 }
 
 export function forgetUnsettledPaths(node: NodeState, key: string): void {
-  for (const path of node.presence.examinations.keys()) if (keyOf(path) === key) settle(node, path);
+  for (const path of node.presence.examinations.keys()) if (keyOf(path) === key) endExamination(node, path);
 }
 
-function settle(node: NodeState, path: VPath): void {
-  node.presence.examinations.delete(path);
+/** Ends the examination of a path, if it has one, and clears its problem. */
+export function endExamination(node: NodeState, path: VPath): void {
+  if (!node.presence.examinations.delete(path)) return;
   if (getEntry(node.catalog, path).committed === null) setTreeState(node.catalog, path, "as_recorded");
   setProblem(node, `state of ${path}`, null);
 }

@@ -68,14 +68,12 @@ test("rejects a replayed old upload after the state file is corrupted, and repor
     /app\.state cannot be read as a state.*the state file of the last deployed version.*is missing/,
   );
   expect(await problems()).toContainEqual(corrupted);
-  // The server examines trees without a state file once per gossip round, so this second problem begins and ends later.
+  // The server examines trees without a state file once per gossip round, so this second problem begins later.
   await expect
     .poll(async () => (await problems()).toSorted())
     .toEqual([expect.stringContaining("has files that belong to no version"), corrupted]);
   await publish("new");
-  expect(servedContent()).toBe("new");
-  expect(await problems()).not.toContainEqual(corrupted);
-  await expect.poll(() => problems()).toEqual([]);
+  expect([servedContent(), await problems()]).toEqual(["new", []]);
 });
 
 test("restores a corrupted state file from a peer", { tags: "extended" }, async () => {
