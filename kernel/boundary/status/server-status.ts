@@ -97,6 +97,8 @@ export const parseServerStatus = object({
    */
   startedAt: at(["process", "start_time"], orNull(number)),
   upMs: at("process", orNull(uptime)),
+  /** True in a server's first two seconds, in which it reports no uptime because it has no statistics yet. */
+  isStarting: at("process", (statistics) => statistics === null),
   problems: listOf(parseProblem, ROWS_MAX),
   /**
    * The listed peers from which the server receives no gossip. Null for releases before 1.0, which do not report them.
@@ -136,4 +138,11 @@ export const parseServerSetup = object({
 /** Returns `text` if it is a host name, or null if it is an IP address. Peer lists may contain either. */
 export function asHostname(text: string | null): string | null {
   return text === null || /^[0-9.]+$|:/.test(text) ? null : text;
+}
+
+const STARTUP_GRACE_MS = 10_000;
+
+/** Returns true while a server and its peers are not yet expected to have exchanged gossip. */
+export function hasJustStarted({ isStarting, upMs }: ServerStatus): boolean {
+  return isStarting || (upMs !== null && upMs < STARTUP_GRACE_MS);
 }

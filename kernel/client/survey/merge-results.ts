@@ -20,7 +20,11 @@ import {
 } from "../../boundary/status/status-page-parser.ts";
 import { parseRfc3339, rfc3339 } from "../../core/base/rfc3339.ts";
 import { unseenServers } from "../../core/model/multi-address-hosts.ts";
-import type { RelayObstacle, SilenceReport } from "../../boundary/status/server-status.ts";
+import {
+  hasJustStarted,
+  type RelayObstacle,
+  type SilenceReport,
+} from "../../boundary/status/server-status.ts";
 import { problemsRelevantTo, isIsolationProblem } from "../../boundary/status/problem-symptoms.ts";
 import { versionOf } from "../../reconciliation/version.ts";
 import { isIpAndPort } from "../local-addresses.ts";
@@ -237,6 +241,7 @@ function silenceOf(state: SurveyState, server: SurveyTarget): SilenceReport | nu
         ? formatNoInboundUdp(nameOf(reporter), reporter.address)
         : null;
   if (answered ? reporter === null : silentPeer === undefined && sighting === undefined) return null;
+  if (answered && cause === null && server.page !== null && hasJustStarted(server.page)) return null;
   const times = [silentPeer?.since ?? "", sighting?.lastHeard ?? ""];
   const since = times.reduce((a, b) => (a > b ? a : b));
   const dayAgo = state.wall - DAY_MS;

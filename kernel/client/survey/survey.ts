@@ -37,6 +37,7 @@ import {
 import { parseRfc3339, rfc3339 } from "../../core/base/rfc3339.ts";
 import {
   asHostname,
+  hasJustStarted,
   type ServerStatus,
   parseServerStatus,
   type SilentPeer,
@@ -99,8 +100,6 @@ const PAUSE_MS = 1_000;
 const RECENTLY_SEEN_MS = 90_000;
 /** Maximum number of servers whose peer lists are fetched again at the end of the survey. */
 const PEER_RECHECKS_MAX = 3;
-/** Grace period after a server starts, during which it is not expected to have seen all of its peers. */
-const STARTUP_GRACE_MS = 10_000;
 /**
  * Tolerance when comparing `last_heard` times. A server computes them from two clocks, so the time that it reports for
  * the same packet varies slightly between requests.
@@ -376,13 +375,12 @@ function recordSilentPeer(
   const { name, since } = peer;
   const before = state.silent.get(peer.addr);
   const from = parseRfc3339(since ?? "") ?? page.startedAt ?? state.wall;
-  const isNew = page.upMs !== null && page.upMs < STARTUP_GRACE_MS;
   const newest = before !== undefined && (before.since ?? "") >= (since ?? "") ? before : { name, since };
   state.silent.set(peer.addr, {
     name: newest.name,
     since: newest.since,
     from: Math.min(from, before?.from ?? from),
-    by: [...(before?.by ?? []), ...(isNew ? [] : [reporter])],
+    by: [...(before?.by ?? []), ...(hasJustStarted(page) ? [] : [reporter])],
   });
 }
 

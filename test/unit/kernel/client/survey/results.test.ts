@@ -198,6 +198,25 @@ test("a survey diagnoses why a server is silent from that server's own responses
   expect(found.slice(0, 3).map(({ isHeard }) => isHeard)).toEqual([true, false, false]);
 });
 
+test.each([
+  ["the first two seconds", null, undefined],
+  ["five seconds", { start_time: 0, timestamp: 5_000 }, undefined],
+  ["a minute", { start_time: 0, timestamp: 60_000 }, "tcp_only"],
+])(
+  "a survey suspects a UDP port only once both servers have had time to gossip: %s",
+  (_, process, contact) => {
+    const contacts = (one: object, two: object) =>
+      runSurvey({
+        [ONE]: server(1, [], {
+          "/status/": { machine_id: idOf(1), peers: { silent: [silentAt(TWO)] }, ...one },
+        }),
+        [TWO]: server(2, [], { "/status/": { machine_id: idOf(2), ...two } }),
+      }).map(({ silence }) => silence?.contact);
+    expect(contacts({ process }, {})).toEqual([undefined, contact]);
+    expect(contacts({}, { process })).toEqual([undefined, contact]);
+  },
+);
+
 test("a survey blames the server that reports silent peers, not those peers, if it receives no gossip or has no cluster key", () => {
   const now = "2023-11-14T22:13:20.000Z";
   const silenceOfOne = (peers: object, problems: readonly object[], peerPage = peerEntry(1, ONE, now)) => {
