@@ -115,6 +115,8 @@ export class HostState {
   /** By name, the services that systemd has ever started. */
   readonly units: Map<string, UnitRecord> = new Map();
   startedAt = 0;
+  /** The protocol features of the latest process, which a change of the configuration does not affect. */
+  features: NodeSpec["features"] | null = null;
   diskReplacedAt = 0;
   votes: VoterState | null = null;
   /** The numbers of the epochs whose records the server has copied. */
@@ -193,6 +195,10 @@ export class Model {
 
   largestBlockBytes(): number {
     return Math.max(SMALL_BLOCK_BYTES, ...this.blockSizes.values());
+  }
+
+  supports(host: string, feature: NodeSpec["features"][number]): boolean {
+    return (this.host(host).features ?? this.config(host).features).includes(feature);
   }
 
   hasLargeBlocks(image: string): boolean {
@@ -407,6 +413,7 @@ export class Model {
       case "started":
         state.queuedReloads = [];
         state.startedAt = at;
+        state.features = this.servers.get(host)?.features ?? null;
         return;
       case "recovered":
         state.recovery = {

@@ -128,7 +128,7 @@ function satisfies(
     .statementsOf(model, path, "deploy")
     .filter(({ time, expires }) => time === timestamp && (expires === null || records.allowsExpiry(config)));
   return (
-    [host, peer].every((each) => model.config(each).features.includes("records")) &&
+    [host, peer].every((each) => model.supports(each, "records")) &&
     (policy.environment === null ||
       own.some((each) => isOffered(each) && records.namesEnvironment(policy, each))) &&
     records.hasEnoughKeys(config, [
@@ -185,7 +185,6 @@ function findLocalObstacle(
     ({ name, isOld }) => isOld === true || !healthy.has(name),
   );
   if (mayHaveOld && !hasOnlyUtf8Names(content)) return "name_not_utf8";
-  if (model.hasLargeBlocks(image) && !config.features.includes("large-blocks"))
-    return "large_blocks_unsupported";
+  if (model.hasLargeBlocks(image) && !model.supports(host, "large-blocks")) return "large_blocks_unsupported";
   return isBlocked ? "other_levels" : null;
 }

@@ -4,6 +4,7 @@
  */
 import type { OpId } from "../../../kernel/core/model/ids.ts";
 import { serves } from "../../model/configuration.ts";
+import type { Replica } from "../../model/model.ts";
 import { mustRunHook } from "../../model/rollouts.ts";
 import { readStatusPage } from "../../runner/observation/inspect-server.ts";
 import { hasHook } from "../../scenarios/script/hook-rules.ts";
@@ -45,17 +46,19 @@ export function admission({ model }: CheckedRun): Invariant {
     return failed && `${failed.unit} has failed`;
   }
 
-  function hasData(host: string): boolean {
+  function hasData(host: string, counts: (replica: Replica) => boolean = () => true): boolean {
     const config = model.config(host);
     return [...model.host(host).replicas].some(
-      ([path, { version }]) => version !== null && serves(config, path),
+      ([path, replica]) => replica.version !== null && serves(config, path) && counts(replica),
     );
   }
 
+  function hasStateFiles(host: string): boolean {
+    return [...model.host(host).replicas].some(([path]) => model.env.records(host, path).committed !== null);
+  }
+
   function forgetIfEmpty(host: string): void {
-    const replicas = [...model.host(host).replicas];
-    const hasRecords = replicas.some(([path]) => model.env.records(host, path).committed !== null);
-    if (!hasData(host) && hasRecords) standing.set(host, "unknown");
+    if (hasData(host) !== hasStateFiles(host)) standing.set(host, "unknown");
     else if (!hasData(host)) standing.delete(host);
   }
 
@@ -63,7 +66,10 @@ export function admission({ model }: CheckedRun): Invariant {
     const host = server.name;
     const health = readStatusPage(server, "/caught-up") as { ok: boolean; reason: string } | null;
     const last = lastProbeOf(server);
-    if (last.ok && health?.reason.startsWith("catching up") === true && !hasData(host)) standing.delete(host);
+    if (last.ok && health?.reason.startsWith("catching up") === true) {
+      if (!hasData(host, hasEndedFirstCommit)) standing.delete(host);
+      else if (!hasStateFiles(host)) standing.set(host, "unknown");
+    }
     last.ok = health?.ok === true;
     if (standing.get(host) === "passed" && health?.reason.startsWith("starting services") === true)
       throw new Violation(
@@ -104,4 +110,8 @@ export function admission({ model }: CheckedRun): Invariant {
       checkProbe(host);
     },
   };
+}
+
+function hasEndedFirstCommit({ version, download, history }: Replica): boolean {
+  return download?.image !== version?.image || history.at(-2)?.tree.kind === "image";
 }
