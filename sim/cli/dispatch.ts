@@ -65,8 +65,10 @@ export function parseArguments(argv: readonly string[]): ParsedArguments {
   const name = hasCommandName ? first : first === undefined ? "demo" : "run";
   const command = COMMANDS.get(name);
   if (command === undefined) {
-    const what = `unknown command ${name}; the commands are ${[...COMMANDS.keys()].join(", ")}`;
-    return { kind: "wrong", what, of: null };
+    const advice = name.endsWith(".sim")
+      ? `to run a script, use \`run ${name}\``
+      : `the commands are ${[...COMMANDS.keys()].join(", ")}`;
+    return { kind: "wrong", what: `unknown command ${name}; ${advice}`, of: null };
   }
   if (argv.includes("--help") || argv.includes("-h")) {
     return { kind: "help", text: hasCommandName ? `${command.usage(name)}\n` : helpText() };

@@ -155,7 +155,9 @@ Uncommitted changes and the lines of --mutant count as changed.`,
       json
         ? JSON.stringify({ ...huntSummaryJson(...summary), ...origin, change })
         : [
-            args.verbose ? describeHunt(...summary) : describeHuntBriefly(results, seconds, reach),
+            args.verbose
+              ? describeHunt(...summary)
+              : describeHuntBriefly(results, seconds, reach, aim !== null),
             ...(change === null ? [] : [describeChangeCoverage(change.since, change.files)]),
             `${describeSimulator()}, from seed ${args.range.from}`,
           ].join("\n"),

@@ -92,11 +92,12 @@ function neverSeen(results: readonly SeedResult[], kind: CoverageKind): readonly
   return REQUIRED_COVERAGE[kind].filter((name) => seen[name] === undefined);
 }
 
-/** Formats the default summary. It does not list the failures, because the caller describes them. */
+/** Formats the default summary. The caller describes the failures, and the coverage of a change if the hunt `isAimed`. */
 export function describeHuntBriefly(
   results: readonly SeedResult[],
   seconds: number,
   coverage: KernelCoverage | null,
+  isAimed = false,
 ): string {
   const own = results[0]?.own;
   const exempt = results.filter(({ excused }) => excused > 0).length;
@@ -109,7 +110,9 @@ export function describeHuntBriefly(
     describeTotals(results, seconds),
     ...(results.some(({ trouble }) => trouble !== null) ? [] : [describeFailureRate(results)]),
     ...(exempt === 0 ? [] : [`runs with paths exempt from the convergence check: ${exempt}`]),
-    ...(own === undefined ? [...describeImpossibleCells(results), verdict] : [describeCustomChecks(own)]),
+    ...(own === undefined
+      ? [...describeImpossibleCells(results), ...(isAimed ? [] : [verdict])]
+      : [describeCustomChecks(own)]),
   ].join("\n");
 }
 

@@ -20,16 +20,17 @@ export function checkStatusPages({ model }: Pick<CheckedRun, "model">, host: Hos
   for (const path of pages) read(path);
   for (const path of model.statements.keys()) readStatusPage(host, `/log${path}/`);
   const downloads = Object.entries(read("/downloading/") as Table<{ image_id: string }>);
-  const counts = [
-    (read("/overview/") as Table<number>)["downloads"],
-    /^ciruela_downloads (\d+)$/m.exec(String(read("/metrics as text")))?.[1],
-    // While the server starts or stops, its status line says only that.
-    ...(runningStateOf(host) === null
-      ? []
-      : [/, downloading (\d+)/.exec(String(read("words for systemd")))?.[1] ?? 0]),
-  ];
-  if (counts.some((count) => Number(count) !== downloads.length))
-    fail(`lists ${downloads.length} downloads, but counts ${counts.join(", ")}`);
+  const checkCount = (source: string, count: unknown): void => {
+    if (Number(count) !== downloads.length)
+      fail(`lists ${downloads.length} in /downloading/, but ${source} counts ${count}`);
+  };
+  checkCount("/overview/", (read("/overview/") as Table<number>)["downloads"]);
+  checkCount("ciruela_downloads", /^ciruela_downloads (\d+)$/m.exec(String(read("/metrics as text")))?.[1]);
+  // While the server starts or stops, its status line says only that.
+  if (runningStateOf(host) !== null) {
+    const line = String(read("words for systemd"));
+    checkCount(`"downloading N" in its status line "${line}"`, /, downloading (\d+)/.exec(line)?.[1] ?? 0);
+  }
   const listed = downloads.map(([path, { image_id }]) => [path, image_id] as const);
   for (const base of Object.keys(read("/base-dirs/") as object)) {
     // A client may percent-encode any character of a URL.

@@ -1,6 +1,7 @@
 /** Observes the present state of a host from outside: its disk, its status pages and its process. */
 import { byteStringOfText, utf8Decode } from "../../../kernel/core/base/text.ts";
 import type { Metric } from "../../../kernel/server/monitoring/status/status.ts";
+import { buildOf } from "../../model/commands/path-model.ts";
 import type { STATE_SUBJECTS } from "../../scenarios/script/expectation-grammar.ts";
 import { actionsOf, type Script } from "../../scenarios/script/script.ts";
 import {
@@ -14,6 +15,7 @@ import type { Host } from "../../world/hosts/host-types.ts";
 import type { SimSystemd } from "../../world/hosts/systemd.ts";
 import { DB_ROOT, IMAGES_ROOT, SITE_KEY } from "../../world/network/addresses.ts";
 import type { NodeSpec } from "../protocols/protocol-interface.ts";
+import { contentOfFiles } from "../sequences/simulated-command.ts";
 import { type Observation, observationOf } from "./observation.ts";
 
 export type ObservedServers = {
@@ -77,13 +79,16 @@ function readPage(host: Host, path: string): unknown {
   return body === null ? null : JSON.parse(utf8Decode(body) ?? "null");
 }
 
-/** Returns the content number of the script's upload that equals the tree byte for byte. */
+/** Returns the content number of the script's upload or `sync` that equals the tree byte for byte. */
 function identifyContent(script: Script, entries: ReadonlyMap<string, TreeEntry>): string {
   const asContent = (entry: TreeEntry): ContentEntry =>
     entry.kind === "file" ? fileOf(entry.bytes, (entry.mode & 0o100) !== 0) : entry;
   for (const verb of actionsOf(script)) {
-    if (verb.kind !== "upload") continue;
-    const content = contentOf(verb.content, verb.files, verb.bytes);
+    if (verb.kind !== "upload" && (verb.kind !== "command" || verb.action !== "sync")) continue;
+    const content =
+      verb.kind === "upload"
+        ? contentOf(verb.content, verb.files, verb.bytes)
+        : contentOfFiles(buildOf(verb.content));
     if (
       content.size === entries.size &&
       [...entries].every(([path, entry]) => isSameEntry(content.get(path), asContent(entry)))

@@ -124,7 +124,7 @@ export function startCommand(
       return deletion.kind === "stored" && deletion.lagging.length + deletion.refusals.length === 0 ? 0 : 75;
     }
     if (command === "patch") {
-      const source = tools.write(contentOf(invocation.files));
+      const source = tools.write(contentOfFiles(invocation.files));
       const change = yield* applyChange<never>(
         { ...client.settings, mustConfirm: confirm !== null, redo: 0, oldImage: null },
         {
@@ -139,7 +139,7 @@ export function startCommand(
           ? 0
           : 75;
     }
-    const names = settings.namesOf?.((build) => sealedTreeOf(client, contentOf(build)).image) ?? {
+    const names = settings.namesOf?.((build) => sealedTreeOf(client, contentOfFiles(build)).image) ?? {
       to: invocation.to ?? null,
       faulty: invocation.commit ?? null,
     };
@@ -153,7 +153,7 @@ export function startCommand(
             intent: "deploy",
             uploads: [
               {
-                source: tools.write(contentOf(invocation.files, isExcluded)),
+                source: tools.write(contentOfFiles(invocation.files, isExcluded)),
                 path,
                 mode: "replace",
                 oldImage: null,
@@ -230,8 +230,9 @@ export function startCommand(
     return new CommandFacts(cluster, {
       host,
       path,
-      undoable: invocation.command === "sync" && has("undo") ? contentOf(invocation.files, isExcluded) : null,
-      faulty: faulty === undefined ? null : contentOf(faulty),
+      undoable:
+        invocation.command === "sync" && has("undo") ? contentOfFiles(invocation.files, isExcluded) : null,
+      faulty: faulty === undefined ? null : contentOfFiles(faulty),
       isPlainRollback,
     });
   }
@@ -290,7 +291,7 @@ function recordUndo(result: SimulatedResult, undo: UndoResult): void {
   if (undo.kind === "changed" && undo.target !== null) result.advisedTarget = releaseIdOf(undo.target);
 }
 
-function contentOf(files: Files, isExcluded: (name: string) => boolean = () => false): Content {
+export function contentOfFiles(files: Files, isExcluded: (name: string) => boolean = () => false): Content {
   const content = new Map<string, ContentEntry>();
   for (const [name, text] of Object.entries(files).filter(([each]) => !isExcluded(each))) {
     if (name.includes("/")) content.set(name.slice(0, name.indexOf("/")), { kind: "directory" });

@@ -9,7 +9,7 @@ import { failSyntax, HOST_PATTERN, oneOf, parseTime, type WordCursor } from "./w
 
 /** The subjects that describe a host's present state, with the meaning of NAME and the fields. */
 export const STATE_SUBJECTS = {
-  tree: "the directory at this virtual path; `content` is #N, or `other` if no client has uploaded it",
+  tree: "the directory at this virtual path; `content` is the #N of an `upload` or a `sync` without retained assets, or else `other`",
   file: "a disk entry such as /srv/site/a/number, with `kind`, `size`, `links` and `modified`",
   problem: "a problem on /status/, by its subject",
   page: "a status page such as /peers/, with its JSON fields",

@@ -151,3 +151,7 @@ test.each([
   const parsed = parseArguments(text.split(" ").filter((word) => word !== ""));
   expect(parsed).toMatchObject({ kind: "wrong", what: expect.stringMatching(/\w+ .*\w+/) as string });
 });
+
+test("suggests `run` if a script is given in place of a command", () => {
+  expect(parseArguments(["a.sim"])).toMatchObject({ what: expect.stringContaining("use `run a.sim`") });
+});

@@ -54,6 +54,12 @@ test("a tree with one flipped bit no longer has its content", () => {
   expect(failure?.detail).toContain("content=other");
 });
 
+test("a tree has the content number of the `sync` command that deployed it", () => {
+  const deployed = "at 3s start n2\nat 4s command c2 sync /site/b #2 to n1\nat 8s expect n1 tree /site/b";
+  expect(runWith(`${deployed} content=#2`).failure).toBeNull();
+  expect(runWith(`${deployed} content=#1`).failure?.detail).toContain("content=#2");
+});
+
 test("`finally` applies to the healed cluster, and its delay extends the run", () => {
   const { failure, time } = runWith("finally expect n2 process running");
   expect(failure).toBeNull();

@@ -48,6 +48,7 @@ test("the brief summary has the verdict, the exempt runs and the number of gaps,
     "runs with paths exempt from the convergence check: 2",
     expect.stringMatching(/^COVERAGE IS INCOMPLETE: \d+ items never occurred \(--verbose has the details\)$/),
   ]);
+  expect(describeHuntBriefly(results, 10, null, true)).not.toContain("COVERAGE");
   const failed = describeHuntBriefly([...results, { ...PASSING_RESULT, trouble: "acked_lost" }], 10, null);
   expect(failed).toContain("1 failed");
   expect(failed).not.toContain("failure rate");
