@@ -22,7 +22,7 @@ export function checkStatusPages({ model }: Pick<CheckedRun, "model">, host: Hos
   const downloads = Object.entries(read("/downloading/") as Table<{ image_id: string }>);
   const checkCount = (source: string, count: unknown): void => {
     if (Number(count) !== downloads.length)
-      fail(`lists ${downloads.length} in /downloading/, but ${source} counts ${count}`);
+      fail(`lists ${downloads.length} in /downloading/, but ${source} counts ${String(count)}`);
   };
   checkCount("/overview/", (read("/overview/") as Table<number>)["downloads"]);
   checkCount("ciruela_downloads", /^ciruela_downloads (\d+)$/m.exec(String(read("/metrics as text")))?.[1]);
