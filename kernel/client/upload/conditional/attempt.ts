@@ -74,7 +74,7 @@ export function changeOf(state: UploaderState, transfer: UploadTransfer): Change
 /** Sends the query that is due. If an offer is due instead, returns the connection on which to send it. */
 export function advanceChange(change: Change): ConnId | null {
   const { state, transfer, condition } = change;
-  const { next, attempt, published } = condition;
+  const { next, attempt, published, cluster } = condition;
   if (condition.inFlight !== null || next === null || next === "sign") return null;
   if (giveUpIfStalled(change)) return null;
   if (state.now.mono < condition.nextAt) {
@@ -95,7 +95,12 @@ export function advanceChange(change: Change): ConnId | null {
   const waitMs = Math.floor(Math.max(DEADLINE_MARGIN_MS, Math.min(condition.waitMs, remainingMs)));
   condition.waitMs = waitMs;
   if (next === "offer") return conn;
-  const query = { path: transfer.job.path, attempt: published && { id: attempt, ...published }, waitMs };
+  const query = {
+    path: transfer.job.path,
+    attempt: published && { id: attempt, ...published },
+    waitMs,
+    ...(cluster !== null && { cluster }),
+  };
   const timeoutMs = waitMs + state.config.limits.requestMs;
   if (sendTransferRequest(state, transfer, conn, { type: "Outcome", ...query }, timeoutMs)) {
     condition.inFlight = { kind: "query", conn };
@@ -162,13 +167,14 @@ function markPublished({ condition, transfer }: Change): void {
 export function handleReserved(
   change: Change,
   conn: ConnId,
-  { attempt, timestamp }: Extract<Notification, { type: "Reserved" }>,
+  { attempt, timestamp, cluster }: Extract<Notification, { type: "Reserved" }>,
 ): void {
   const { condition, transfer } = change;
   if (condition.inFlight?.kind !== "offer" || condition.inFlight.conn !== conn) return;
   if (attempt !== condition.attempt || timestamp !== transfer.signed?.timestamp) return;
   markPublished(change);
   condition.isReserved = true;
+  condition.cluster = cluster ?? condition.cluster;
 }
 
 /** Handles the response to an offer. Returns false if the uploader's ordinary handling applies as well. */
@@ -191,6 +197,7 @@ export function handleOfferResponse(
   if (accepted || vote?.kind === "reserved") {
     markPublished(change);
     condition.isReserved = accepted && vote?.kind === "reserved";
+    if (vote?.kind === "reserved") condition.cluster = vote.cluster ?? condition.cluster;
     if (vote?.kind === "reserved" && vote.isDisputed) reportVoters(change, { kind: "disputed" });
   }
   if (vote !== undefined && vote.kind !== "reserved") handleMissingMajority(change, address, vote, "offer");

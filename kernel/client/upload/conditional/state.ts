@@ -31,6 +31,8 @@ export type ConditionState = {
   published: { readonly first: number; readonly last: number } | null;
   /** True if a majority has reserved the current signature. It may then be offered to any server without a condition. */
   isReserved: boolean;
+  /** The cluster ID of the voters that made the latest reservation, or null before it and with older servers. */
+  cluster: string | null;
   /** True if the entry server may not know all running servers yet, so that a survey must find them. */
   hasUnseenPeers: boolean;
   /** The latest count that each voter has reported in its receipt. */
@@ -71,6 +73,7 @@ export function createConditionState(
     firstSignedAt: null,
     published: null,
     isReserved: false,
+    cluster: null,
     hasUnseenPeers: false,
     counts: new Map(),
     overtaken: new Set(),

@@ -149,7 +149,7 @@ export const CHANGE_OPTIONS = struct({
 export type ChangeOptions = Decoded<typeof CHANGE_OPTIONS>;
 
 /** Notifies a client that a majority has reserved the signature in its offer. Requires `early-offers`. */
-export const RESERVATION_NOTICE = { attempt: id, timestamp: unsigned };
+export const RESERVATION_NOTICE = { attempt: id, timestamp: unsigned, cluster: optional(id) };
 
 const missingVoter = struct({
   name: shortText,
@@ -167,13 +167,19 @@ const WITHOUT_MAJORITY = {
 /** The extra field in the response to a `ReplaceDir` that had `ChangeOptions`. */
 export const RESERVATION_STATUS = union({
   /** Only older releases set `isDisputed`, if the servers disagree on the next voter list. */
-  reserved: { isDisputed: flag },
+  reserved: { isDisputed: flag, cluster: optional(id) },
   ...WITHOUT_MAJORITY,
 });
 export type ReservationStatus = Decoded<typeof RESERVATION_STATUS>;
 
 /** A client's request for the newest version among the voters, and for the outcome of its change. */
-export const OUTCOME_REQUEST = { path, attempt: nullable(attempt), waitMs: unsigned };
+export const OUTCOME_REQUEST = {
+  path,
+  attempt: nullable(attempt),
+  waitMs: unsigned,
+  /** The cluster ID of the voters that have reserved the change. Other voters would find no grant, and declare it lost. */
+  cluster: optional(id),
+};
 export type OutcomeRequest = Struct<typeof OUTCOME_REQUEST>;
 
 const CHANGE_VERDICTS = [

@@ -59,8 +59,9 @@ export function requestReservation(node: NodeState, upload: IncomingUpload, base
 export function announceReservation(node: NodeState, { sender, version, reservation }: Upload): void {
   if (sender.kind === "peer" || sender.change === undefined || reservation?.kind !== "reserved") return;
   if (!connSupports(node.connections, sender.conn, "early-offers")) return;
-  const { attempt } = sender.change;
-  sendNotification(node, sender.conn, { type: "Reserved", attempt, timestamp: version.timestamp });
+  const [{ attempt }, { cluster }] = [sender.change, reservation];
+  const notice = { attempt, timestamp: version.timestamp, ...(cluster !== undefined && { cluster }) };
+  sendNotification(node, sender.conn, { type: "Reserved", ...notice });
 }
 
 const REASON_BY_RESULT = {

@@ -29,7 +29,7 @@ import {
   type VoteTarget,
 } from "../../state/replication/votes.ts";
 import { resumeAfterReservation } from "../admission/admission.ts";
-import { sendResponse } from "../serving/send-response.ts";
+import { sendErrorResponse, sendResponse } from "../serving/send-response.ts";
 import { missingMajorityIn } from "./poll-summary.ts";
 import { grantsOf, judgeAttempt } from "./outcome.ts";
 import { arrivingAt } from "./register.ts";
@@ -142,6 +142,10 @@ function advanceRound(
   const isOver = (): boolean =>
     isRoundComplete(round) || isDue(node, (consultation.majorityAt ?? 0) + STRAGGLER_WAIT_MS);
   if (purpose.kind === "outcome") {
+    if (!continuesCluster(epoch, purpose.request.cluster)) {
+      end(directory, consultation);
+      return sendErrorResponse(node, purpose.requester, "other_voters");
+    }
     const response = outcomeOf(node, purpose.request, round, size);
     if (response.verdict !== "made" && response.verdict !== "lost" && !isOver()) return;
     end(directory, consultation);
@@ -149,12 +153,21 @@ function advanceRound(
   }
   const verdicts = results.flatMap(({ result }) => (result.kind === "reservation" ? [result.verdict] : []));
   if (verdicts.filter((verdict) => verdict === "granted").length >= majorityOf(size))
-    return finishReservation(node, directory, consultation, { kind: "reserved", isDisputed: false });
+    return finishReservation(node, directory, consultation, {
+      kind: "reserved",
+      isDisputed: false,
+      ...(epoch.cluster !== null && { cluster: epoch.cluster }),
+    });
   if (!isOver()) return;
   const refusal = (["stale_base", "stale_time"] as const).find((each) => verdicts.includes(each));
   const willing = verdicts.filter((verdict) => verdict === "granted" || verdict === "wait");
   if (refusal === undefined || willing.length >= majorityOf(size)) return retry(RETRY_DELAY_MS);
   finishReservation(node, directory, consultation, { kind: refusal });
+}
+
+/** Returns false if the epoch is known not to descend from the cluster with this ID. */
+function continuesCluster({ cluster, replaces }: Epoch, id: string | undefined): boolean {
+  return id === undefined || cluster === null || cluster === id || replaces.includes(id);
 }
 
 function outcomeOf(

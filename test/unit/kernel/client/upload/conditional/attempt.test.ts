@@ -3,6 +3,7 @@ import { expect, test } from "vitest";
 import {
   advanceChange,
   changeOf,
+  handleOfferResponse,
   handleOutcomeResponse,
   handleReserved,
   recordCount,
@@ -179,4 +180,17 @@ test.each([
     ...fields,
   });
   expect(change.condition).toMatchObject(isReserved ? RESERVED : { isReserved, published: null });
+});
+
+test.each([
+  ["notice", handleReserved, [1, { type: "Reserved", attempt: "a", timestamp: WALL, cluster: "c" }]],
+  [
+    "response",
+    handleOfferResponse,
+    [1, addressOf(1), { accepted: true, reason: null, vote: { kind: "reserved", cluster: "c" } }],
+  ],
+])("a change remembers which cluster has reserved it from the %s", (_, handle, args) => {
+  const change = uploadTo(["open"], { condition: { attempt: "a", inFlight: { kind: "offer", conn: 1 } } });
+  handle(change, ...args);
+  expect(change.condition.cluster).toBe("c");
 });
