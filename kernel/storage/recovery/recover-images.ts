@@ -32,7 +32,10 @@ import {
   locateTree,
   statTree,
   syncBase,
+  treeOf,
 } from "../io/trees.ts";
+import { FILLING_MODE } from "../staging/prepare-stage.ts";
+import { resetStage } from "../staging/stage-reuse.ts";
 import { listForeignTrees, sweepBase } from "./leftover-cleanup.ts";
 
 const DOT_NAME_MESSAGE =
@@ -155,6 +158,11 @@ export function* recoverImage(
         yield* unlessRefused(
           usingIndex(recovery.db, pending.state.image, (index) => reclaimStage(base, name, stage, index)),
         );
+    } else if (pending !== null && !record.stateUnread) {
+      const stage = pending.stage ?? recovery.tag;
+      // A resumed download would write into files that programs may still have open.
+      if (yield* isReplacedTreeStaged(base, record, pending, stage))
+        yield* resetStage(base, treeOf(name, stage), stage);
     }
     isRecovered = !record.stateUnread;
     const { floor } = record;
@@ -252,6 +260,24 @@ function* isCommitted(
   // An unreadable file may be what a repair replaces. It can continue from either tree, once a past exchange is durable.
   yield* syncBase(base);
   return (yield* orElse(false, unlessRefused(isSame))) === true;
+}
+
+/** Returns true if an unfinished commit has switched to a tree that has changed since, so that the stage's name has the previous one. */
+function* isReplacedTreeStaged(
+  base: Base,
+  record: PathRecords,
+  { state }: StoredUploadRecord,
+  stage: string,
+): StorageRoutine<boolean> {
+  const [name, committed] = [nameOf(record.path), record.committed?.image ?? null];
+  if (committed === state.image || (yield* isPreviousTree(base, name, record, committed, state.image)))
+    return false;
+  const status = yield* statTree(base, treeOf(name, stage));
+  if (status === null || status.mode === FILLING_MODE) return false;
+  // A commit raises the floor after its switch.
+  return record.published?.image === committed
+    ? hasRecordedTime(record, status)
+    : record.published?.timestamp === versionOf(state)?.timestamp && record.published?.image === state.image;
 }
 
 type TreeFindings = Readonly<Record<"missing" | "isOther" | "isRecovered", boolean>> & {

@@ -4,6 +4,7 @@
  *
  *   clean-shutdown marker                       removed before anything else changes
  *   upload record, image at its path            the commit is completed
+ *   upload record, replaced tree as the stage   that tree is deleted; the download starts again
  *   upload record, otherwise                    reported; the download resumes in the same stage
  *   tombstone, and the state file it removes    the removal is completed
  *   floor without state file or upload record   reported; the path is empty and rejects older versions

@@ -94,7 +94,7 @@ import { blockLimitOf } from "../../core/index/block-size.ts";
  * only once, and the process may be killed before it deletes the stage, so the blocks of a stage with any other mode
  * must be rewritten.
  */
-const FILLING_MODE = 0o700;
+export const FILLING_MODE = 0o700;
 /** Number of files verified between checkpoints, at which other routines may run. */
 const FILES_PER_CHECKPOINT = 64;
 /** Number of blocks rewritten between checkpoints. */

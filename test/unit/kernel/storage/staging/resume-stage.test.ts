@@ -105,6 +105,16 @@ describe.each(STORAGE_WORLDS)("$world", ({ make }) => {
     );
   });
 
+  test("recovery frees the stage's name if it has the replaced tree, and the new tree has changed", () => {
+    uploadTree(world, { file: "a longer file of the image before" });
+    commitCutAfterExchange(world, { file: "content" });
+    const staged = () => entriesBelow(world.tree(world.roots.images), "group/.tmp.app.s2").size;
+    populateTree(world, world.roots.images, { added: "by another program" }, ["group", "app"]);
+    expect(staged()).toBe(1);
+    restartAndRecover(world, "r2");
+    expect(staged()).toBe(0);
+  });
+
   test("reports the image as missing while disk errors prevent startup from finishing its commit", () => {
     uploadTree(world, { file: "a longer file of the image before" });
     const { sealed } = commitCutAfterExchange(world, { file: "content" });
