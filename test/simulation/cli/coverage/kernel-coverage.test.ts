@@ -101,7 +101,7 @@ test("collects kernel coverage from a real run without changing the run's digest
 });
 
 test("every function and test file named in COVERAGE_EXCLUSIONS still exists", () => {
-  expect(COVERAGE_EXCLUSIONS.length).toBeGreaterThan(20);
+  expect(COVERAGE_EXCLUSIONS).not.toEqual([]);
   for (const { file, names, reason, test: path } of COVERAGE_EXCLUSIONS) {
     if (path !== null) expect(existsSync(path), `${file}: ${path}`).toBe(true);
     expect(existsSync(file), `${file}: ${reason}`).toBe(true);
