@@ -105,14 +105,29 @@ describe.each(STORAGE_WORLDS)("$world", ({ make }) => {
     );
   });
 
-  test("recovery frees the stage's name if it has the replaced tree, and the new tree has changed", () => {
+  test.each([
+    [
+      "keeps a complete stage",
+      "before the switch",
+      1,
+      (call) => call.call === "set_mode" && call.mode === 0o755,
+    ],
+    ["deletes the replaced tree", "after the switch", 0, (call) => call.mode === "exchange"],
+    ["deletes the replaced tree", "after the floor", 0, (call) => call.to === "app.floor"],
+  ])("recovery %s if a commit stops %s and the live tree changes", (_, __, remaining, isLast) => {
     uploadTree(world, { file: "a longer file of the image before" });
-    commitCutAfterExchange(world, { file: "content" });
+    const sealed = sealTree(world, { file: "content" });
+    const request = uploadUntilCommit(world, { sealed, stage: "s2", mode: "replace" });
+    const cut = withAfterCallHook(world, (call) => {
+      if (isLast(call)) throw new PowerCut();
+    });
+    expect(() => runDiskRequest(cut, request)).toThrow(PowerCut);
+    world.restart();
     const staged = () => entriesBelow(world.tree(world.roots.images), "group/.tmp.app.s2").size;
     populateTree(world, world.roots.images, { added: "by another program" }, ["group", "app"]);
     expect(staged()).toBe(1);
     restartAndRecover(world, "r2");
-    expect(staged()).toBe(0);
+    expect(staged()).toBe(remaining);
   });
 
   test("reports the image as missing while disk errors prevent startup from finishing its commit", () => {

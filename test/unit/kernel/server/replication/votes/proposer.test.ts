@@ -218,3 +218,20 @@ test.each([
   ).toMatchObject({ outcome });
   expect(cluster.rig.now().mono - 1).toBe(ms);
 });
+
+test.each([
+  ["its own cluster", {}, { type: "Outcome" }],
+  ["a cluster that a reset has replaced", { cluster: idOf("d"), replaces: [idOf("c")] }, { type: "Outcome" }],
+  ["an unknown cluster, if its epoch has no ID", { cluster: null }, { type: "Outcome" }],
+  ["another cluster", { cluster: idOf("d") }, { type: "Error", text: "other_voters" }],
+])("a server responds to a query about a change that was reserved in %s", (_, fields, expected) => {
+  const cluster = startCluster({
+    epoch: epochOf([0, 1, 2], fields),
+    // The epoch would get an ID as soon as every voter supports that.
+    reply: (_to, { kind }) =>
+      kind === "read" ? { result: readingOf() } : fields.cluster === null && { member: null },
+  });
+  cluster.wait(1);
+  const query = { type: "Outcome", path: PATH, attempt: ATTEMPT, waitMs: 400, cluster: idOf("c") };
+  expect(cluster.request(query)).toMatchObject(expected);
+});
