@@ -14,6 +14,7 @@ import {
   serverCount,
   type UploadStatus,
 } from "../../../client/report/upload-state.ts";
+import { joinWithAnd } from "../../../client/report/format.ts";
 import { UPLOAD_OUTCOME_TEXTS, explainUploadReason } from "../../../client/report/reason-codes.ts";
 import {
   formatServerName,
@@ -327,14 +328,16 @@ function formatServersLeft(upload: UploadStatus): string {
 }
 
 /**
- * Suggests lowering the `--early-*` thresholds for a stuck upload. By default, a three-server cluster needs all three
- * servers.
+ * Suggests how a stuck upload can succeed with fewer servers. By default, a three-server cluster needs all three.
+ * `--confirm` comes first, because `--help` omits the `--early-*` options.
  */
-function formatThresholdHint({ finished, waitingFor, unmet, bytesPerSecond }: UploadStatus): string {
+function formatThresholdHint(upload: UploadStatus): string {
+  const { finished, waitingFor, unmet, bytesPerSecond } = upload;
   const isStuck =
     finished === null ? bytesPerSecond === 0 && waitingFor.length > 0 : finished.why === "deadline";
-  const options = unmet.map((rule) => `--early-${rule}`).join(" and ");
-  return isStuck && unmet.length > 0 ? `; to succeed with fewer servers, lower ${options}` : "";
+  if (!isStuck || unmet.length === 0) return "";
+  const options = joinWithAnd(unmet.map((rule) => `--early-${rule}`));
+  return `; to succeed with fewer servers, use --confirm ${holderNamesOf(upload).length}, or lower ${options}`;
 }
 
 function formatHosts(names: readonly string[], known: number): string {

@@ -139,18 +139,18 @@ test("the output names the servers that have not finished when the upload deadli
     unmet: ["hosts", "fraction"],
   } as UploaderReport;
   expect(linesOf([SCANNED, failedReport]).err.at(-1)).toBe(
-    "Upload error: network error: deadline reached. Overall progress: n1.example.org:/site/current: fetched from n1, n2 (out of 3 hosts), 1 servers left: n3 in 1.2s; to succeed with fewer servers, lower --early-hosts and --early-fraction",
+    "Upload error: network error: deadline reached. Overall progress: n1.example.org:/site/current: fetched from n1, n2 (out of 3 hosts), 1 servers left: n3 in 1.2s; to succeed with fewer servers, use --confirm 2, or lower --early-hosts and --early-fraction",
   );
   const none = linesOf([SCANNED, { ...failedReport, received: [], unmet: [] } as UploaderReport]).err.at(-1);
   expect(none).toMatch(/, 1 servers left: n3 in 1.2s$/);
 });
 
-test("the progress line suggests lowering --early-hosts and --early-fraction when an upload stalls after reaching some servers", () => {
+test("the progress line suggests --confirm and the --early options when an upload stalls after reaching some servers", () => {
   const stalled = { received: ["n1"], waitingFor: ["n3"], bytesPerSecond: 0, remainingMs: null };
   expect(linesOf([SCANNED, progress({ ...stalled, unmet: [] })]).err.at(-1)).toMatch(/left: n3$/);
   const { err } = linesOf([SCANNED, progress({ ...stalled, unmet: ["hosts", "fraction"] })]);
   expect(err.at(-1)).toMatch(
-    /, 1 servers left: n3; to succeed with fewer servers, lower --early-hosts and --early-fraction$/,
+    /, 1 servers left: n3; to succeed with fewer servers, use --confirm 1, or lower --early-hosts and --early-fraction$/,
   );
 });
 
