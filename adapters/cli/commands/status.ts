@@ -77,7 +77,7 @@ export default defineCommand({
   ],
   remarks: [
     "The client queries every server of the cluster, and reports which version each server has, the state of that version and when the version was last signed. In a terminal, the output is a table with one row for each version. When piped or with --plain, the output has one line for each server and path, with full image IDs, and a warning on stderr reports each live version that was signed by a revoked key. The client looks up the signer, the commit and the message of the 500 newest versions; use --dir for an older one.",
-    "The state `verifying` means that the server has yet to read the files of that version, as after the restore of a backup, so they may belong to another one. The state `unknown` means that the server lists no version, but may have files.",
+    "The state `verifying` means that the server has yet to read the files of that version, as after the restore of a backup, so they may belong to another one. The state `unknown` means that the server lists no version, but may have files. The client shows only problems that can affect or delay a version; `doctor` also reports the others.",
     "The client also reports servers that replicate without being listed, and deploy keys that differ between servers. It compares the keys of up to 100 servers; `doctor` compares all. Neither finding changes the exit status.",
     "For each base directory that has voters, the client also names them, and warns if conditional changes are blocked or one more failure would block them. In the plain format, these lines go to stderr.",
   ],

@@ -122,7 +122,7 @@ export function describeConnectivity({
     by !== null
       ? `${printable(by)} receives no gossip from it`
       : since === null
-        ? "not seen since the other servers started"
+        ? "no running server has seen it"
         : `last seen ${printable(since)}`;
   const description = formatConnectivityError(contact, address, contact === "udp_only" ? "" : lastSeen);
   if (relayObstacle === "relay_too_old") return `${description}; ${RELAY_OBSTACLES[relayObstacle]}`;
