@@ -29,6 +29,8 @@ type Repair = {
 export function repairHooks({ model }: CheckedRun): Invariant {
   /** By server and path, the last repair of the live image. */
   const repairs = new Map<string, Repair>();
+  /** Every repair that a server's disks have seen, and those that its database may remember after a disk was replaced. */
+  const [past, inherited] = [new Set<string>(), new Set<string>()];
   /** By server and path, when a client last deployed to it. */
   const requestedAt = new Map<string, number>();
 
@@ -42,13 +44,14 @@ export function repairHooks({ model }: CheckedRun): Invariant {
     if (by !== "server" || version === null || wasIntact) return;
     if (model.env.records(host, path).committed?.image !== image) return;
     const earlier = repairs.get(key);
+    past.add(locationKey(host, path, image));
     const isRequested = (requestedAt.get(key) ?? -1) >= model.replica(host, path).committedAt;
     repairs.set(key, {
       host,
       path,
       image,
       at: model.env.now(),
-      isRepeated: earlier !== undefined,
+      isRepeated: earlier !== undefined || inherited.has(locationKey(host, path, image)),
       isBackground: !isRequested,
       isForbidden:
         !isRequested &&
@@ -57,6 +60,14 @@ export function repairHooks({ model }: CheckedRun): Invariant {
       hasStarted: false,
       isSettled: !mustRunHook(model, host, path, image, "after"),
     });
+  }
+
+  /** The database may have stayed, or come from a copy that was made after a repair. */
+  function onDiskReplaced({ host, origin }: Fact<"disk_replaced">): void {
+    const source = origin ?? host;
+    deleteHost(host, repairs);
+    for (const key of [...past].filter((each) => each.startsWith(`${source} `)))
+      for (const table of [past, inherited]) table.add(host + key.slice(source.length));
   }
 
   /** Returns true if the hook has only services, and each has loaded the repaired tree. */
@@ -69,10 +80,11 @@ export function repairHooks({ model }: CheckedRun): Invariant {
   return {
     onFact(fact) {
       if (fact.kind === "tree_changed") onTreeChanged(fact);
-      if (fact.kind === "disk_replaced") deleteHost(fact.host, repairs);
+      if (fact.kind === "disk_replaced") onDiskReplaced(fact);
       if (!("path" in fact)) return;
       const key = locationKey(fact.host, fact.path);
       if (fact.kind === "verifying") requestedAt.set(key, model.env.now());
+      if (fact.kind === "repair_hook_ended") past.add(locationKey(fact.host, fact.path, fact.image));
       // The repair of a lost index replaces an intact tree, which `onTreeChanged` does not see, and it also has the version's turn.
       if (fact.kind === "repair_hook_ended" && !repairs.has(key)) {
         const { host, path, image } = fact;
