@@ -185,9 +185,10 @@ type FactFields = {
   /** `--rollback-on-failure` signs a cancellation of `build`, or reports its result. */
   undo_signed: AtPath & { build: Content; cancellation: Version; survey: Survey };
   undo_ended: AtPath & { build: Content; ending: UndoEnding; survey: Survey };
-  /** `rollback --from`, which names `build`, replaces one image by another, or exits with status 0. */
+  /** `rollback --from`, which names `build`, replaces one image by another. */
   recall_planned: AtPath & { build: Content; from: string; target: string; survey: Survey };
-  recall_succeeded: AtPath & { build: Content; survey: Survey };
+  /** It exits with status 0. An upload after the survey has reported that the servers in `unreachable` are down. */
+  recall_succeeded: AtPath & { build: Content; survey: Survey; unreachable: readonly string[] };
   /** The command is that of an older client, and states neither an origin nor a commit. */
   origin_omitted: AtPath;
   watch_started: AtPath & { from: readonly string[]; polls: boolean };

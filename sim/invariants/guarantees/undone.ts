@@ -16,6 +16,7 @@ import { isSameRelease, ownFilesOf } from "../../model/releases.ts";
 import { changedEntries, type Content, isSameEntry } from "../../world/disk/content/generated-trees.ts";
 import { PAGE } from "../../world/disk/content/web-builds.ts";
 import type { CheckedRun, Invariant } from "../invariant.ts";
+import { trackReachability } from "../reachability.ts";
 import { getOrCreate, locationKey } from "../tables.ts";
 import { Violation } from "../violation.ts";
 
@@ -34,7 +35,9 @@ function isBuild(content: Content | null, build: Content): boolean {
   return one.size === other.size && changedEntries(one, other).size === 0;
 }
 
-export function undone({ model }: CheckedRun): Invariant {
+export function undone(run: CheckedRun): Invariant {
+  const { model } = run;
+  const hasBeenReachable = trackReachability(run);
   /** By server, path and image, when the `after` hook first passed while the image was live. */
   const passedAt = new Map<string, number>();
   /** The undos that have told their user that the build is rolled back. */
@@ -200,6 +203,17 @@ export function undone({ model }: CheckedRun): Invariant {
     if (problem !== null && !isLiedTo()) throw new Violation("wrong_build_undone", `${host} ${problem}`);
   }
 
+  /** A rollback does not wait for a server that goes down after the survey, but must report it. */
+  function checkRecalled(fact: Fact<"recall_succeeded">): void {
+    const { host, path, build, survey, unreachable } = fact;
+    const responding = survey.responding.filter(
+      (each) => !unreachable.includes(each) || hasBeenReachable(host, each),
+    );
+    checkGone({ ...fact, survey: { ...survey, responding } }, (content) =>
+      descendsFrom(path, content, build),
+    );
+  }
+
   /** Returns true if an image has the build or its assets, or if some server has yet to replace the build with that image. */
   function hasTrace(path: string, build: Content, image: string): boolean {
     const content = model.contentOf(path, image);
@@ -226,8 +240,7 @@ export function undone({ model }: CheckedRun): Invariant {
       else if (fact.kind === "origin_omitted") withoutOrigin.add(fact.host);
       else if (fact.kind === "undo_ended") checkEnding(fact);
       else if (fact.kind === "recall_planned") checkRecall(fact);
-      else if (fact.kind === "recall_succeeded")
-        checkGone(fact, (content) => descendsFrom(fact.path, content, fact.build));
+      else if (fact.kind === "recall_succeeded") checkRecalled(fact);
       else if (fact.kind === "hook_ended" && fact.hook === "after" && fact.result === "ok")
         if (imageOf(model.replica(fact.host, fact.path).tree) === fact.image)
           getOrCreate(passedAt, locationKey(fact.host, fact.path, fact.image), model.env.now);

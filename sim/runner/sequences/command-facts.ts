@@ -27,6 +27,8 @@ export class CommandFacts {
   /** When the previous task ended. The next survey starts no earlier. */
   #taskEndedAt: number;
   #hasDeployed = false;
+  /** The servers that an upload has reported as unreachable since the last survey. */
+  #unreachable: readonly string[] = [];
   /** Set from the failure of the build's upload until the result of its undo. */
   #undo: { readonly faultsBefore: number; hasSurveyed: boolean; hasMissedServer: boolean } | null = null;
 
@@ -44,6 +46,7 @@ export class CommandFacts {
       return holder === undefined || clone !== undefined ? [] : { holder, versions: versions ?? [] };
     });
     this.#previousSurvey = this.#survey;
+    this.#unreachable = [];
     this.#survey = {
       startedAt: this.#taskEndedAt,
       responding: responses.map(({ holder }) => holder),
@@ -82,7 +85,11 @@ export class CommandFacts {
   reported(report: UploaderReport): void {
     if (report.type === "unguarded" && report.isUnconditional) this.#recordWarning("unconditional");
     if (report.type !== "finished") return;
-    this.#taskEndedAt = this.#cluster.model.env.now();
+    const { model } = this.#cluster;
+    this.#taskEndedAt = model.env.now();
+    this.#unreachable = (report.missing ?? []).flatMap(({ cause, machine }) =>
+      cause === "unreachable" ? serversWithId(model, machine ?? "") : [],
+    );
     if (report.ok || !this.#hasDeployed || this.#command.undoable === null || this.#undo !== null) return;
     this.beginUndo();
   }
@@ -128,8 +135,9 @@ export class CommandFacts {
   /** Call this when `rollback --from` has succeeded, and its `confirm` requires every responding server. */
   recalled(): void {
     const { host, path, faulty: build } = this.#command;
+    const [survey, unreachable] = [this.#survey, this.#unreachable];
     if (build !== null)
-      this.#cluster.monitor.record({ kind: "recall_succeeded", host, path, build, survey: this.#survey });
+      this.#cluster.monitor.record({ kind: "recall_succeeded", host, path, build, survey, unreachable });
   }
 
   #endUndo(result: UndoResult): void {
