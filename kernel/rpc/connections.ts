@@ -39,6 +39,8 @@ type OutstandingRequest<Tag> = {
   until: MonoMs;
   /** True once a compressed response has arrived. */
   isDecompressing: boolean;
+  /** Set if the request has timed out, but its response is still wanted. */
+  readonly isLate?: true;
 };
 
 /** A connection's state for `compression.ts`. */
@@ -100,6 +102,8 @@ export type ConnectionTable<Tag> = {
   nextConn: number;
   /** Total number of outstanding requests on all connections. */
   calls: number;
+  /** Until this time, requests that have timed out are still awaited, because other late responses are arriving. */
+  backlogUntil: MonoMs;
   dialsInSecond: number;
   dialSecond: number;
   /** The responses that are being decompressed, and their total declared length. */
@@ -115,8 +119,8 @@ const IDLE_ROUNDS_MIN = 10;
 const RELAXED_AFTER_ROUNDS = 2;
 /** A server that closes a connection this soon after the dial has refused it. */
 const REFUSAL_MS = 1_000;
-/** How long after its timeout the response to a request is still awaited. */
-const LATE_RESPONSE_MS = 80_000;
+/** How long the response to a request is still awaited after its timeout, or after another late response. */
+export const LATE_RESPONSE_MS = 80_000;
 /** A connection is closed after this many malformed frames. */
 export const MALFORMED_FRAMES_MAX = 8;
 
@@ -129,6 +133,7 @@ export function createConnectionTable<Tag>(limits: Limits, features: Features): 
     failures: new Map(),
     nextConn: 1,
     calls: 0,
+    backlogUntil: 0 as MonoMs,
     dialsInSecond: 0,
     dialSecond: 0,
     decompression: { nextOp: 1, waiting: new Map(), bytes: 0 },
@@ -363,13 +368,15 @@ export function expireRpcRequests<Tag>(
   if (table.calls === 0) return tags;
   for (const conn of table.conns.values()) {
     for (const [request, call] of conn.calls) {
+      if (call.isLate && call.until < table.backlogUntil) call.until = table.backlogUntil;
       if (now < call.until) continue;
       tags.push(call.tag);
       const tag = lateTagOf?.(call.tag) ?? null;
       if (tag === null) {
         conn.calls.delete(request);
         table.calls -= 1;
-      } else conn.calls.set(request, { ...call, tag, until: (now + LATE_RESPONSE_MS) as MonoMs });
+      } else
+        conn.calls.set(request, { ...call, tag, isLate: true, until: (now + LATE_RESPONSE_MS) as MonoMs });
     }
   }
   return tags;

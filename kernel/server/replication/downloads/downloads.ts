@@ -53,7 +53,7 @@ import { isUploader } from "../../state/replication/receipts.ts";
 import { sendRpcRequest, connectionTo, isAtRequestLimit, mayDial } from "../../../rpc/connections.ts";
 import { cacheCompressed } from "../../../rpc/compressed-cache.ts";
 import type { ResponseOutcome } from "../../../rpc/compression.ts";
-import { blockTimeoutMsOf } from "../../../rpc/request-timeout.ts";
+import { blockTimeoutMsOf, hasBacklog } from "../../../rpc/request-timeout.ts";
 import { reserveTransfer, finishTransfer } from "../../../rpc/rate-limiter.ts";
 import {
   BUSY,
@@ -514,15 +514,18 @@ function sendSourceRequest(
   const timeoutMs =
     purpose.kind === "index" ? node.config.limits.indexFetchMs : blockTimeoutMsOf(node.connections, conn);
   const deadline = (node.now.mono + timeoutMs) as MonoMs;
+  const isHeld =
+    conn !== null && purpose.kind !== "index" && hasBacklog(node.connections, conn, node.now.mono);
   if (
     conn !== null &&
+    !isHeld &&
     sendRpcRequest(node.connections, conn, request, deadline, tag, node.effects, node.now.mono)
   )
     return reserveTransfer(node.downloads.pacing.pace, "bytes" in purpose ? purpose.bytes : 0);
   const isDeferred =
     conn === null
       ? mayDial(node.connections, purpose.holder as Address, node.now.mono)
-      : isAtRequestLimit(node.connections, conn);
+      : isHeld || isAtRequestLimit(node.connections, conn);
   const cause = isDeferred ? "unsent" : "lost";
   runScheduler(node, (view) => handleRequestFailure(download, purpose, cause, view));
 }

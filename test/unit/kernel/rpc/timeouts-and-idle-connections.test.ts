@@ -11,7 +11,7 @@ import {
   sendRpcRequest,
   takeIdleConnections,
 } from "../../../../kernel/rpc/connections.ts";
-import { blockTimeoutMsOf, recordResponseTime } from "../../../../kernel/rpc/request-timeout.ts";
+import { blockTimeoutMsOf, hasBacklog, recordResponseTime } from "../../../../kernel/rpc/request-timeout.ts";
 import { addressOf, pathOf } from "../node-rig.ts";
 
 const at = (ms: number) => ms as MonoMs;
@@ -49,6 +49,26 @@ test("raises the timeout after a late response, but not after silence, and lower
     recordResponseTime(table, conn, request, at(20_001));
   }
   expect(blockTimeoutMsOf(table, conn)).toBe(10_000);
+});
+
+test("awaits late responses while others arrive, and reports a backlog on the connections that owe one", () => {
+  const { table, conns, send } = connect(3);
+  const [first, second] = conns as [ConnId, ConnId];
+  const expire = (now: number) =>
+    expireRpcRequests(table, at(now), (tag) => (tag === "late" ? null : "late"));
+  const backlogs = (now: number) => conns.map((each) => hasBacklog(table, each, at(now)));
+  for (const conn of [first, second]) send(conn, 0);
+  expire(10_000);
+  expect(backlogs(10_000)).toEqual([false, false, false]);
+
+  recordResponseTime(table, first, 1, at(80_000));
+  completeRpcRequest(table, first, 1);
+  expect([expire(150_000), backlogs(150_000)]).toEqual([[], [false, true, false]]);
+
+  // The request of this response is no longer known.
+  recordResponseTime(table, first, 1, at(150_000));
+  expect([expire(229_999), backlogs(229_999)]).toEqual([[], [false, true, false]]);
+  expect([expire(230_000), backlogs(230_000)]).toEqual([["late"], [false, false, false]]);
 });
 
 test("closes idle connections beyond eight, except those with a request or a subscription", () => {
