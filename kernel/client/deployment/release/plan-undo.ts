@@ -52,7 +52,10 @@ export function planUndo(history: VersionHistory, lineage: Lineage, failed: Fail
   );
   if (from === null || (!live && !isOurs(from))) return { step: { kind: "not_live" } };
 
-  const verdict = failed.wasRejected ? "failed" : findHookVerdict(responding, failed.build, failed.timestamp);
+  // If no server has applied our signature, the hook's result for an earlier one of the same files still stands.
+  const isApplied = [from, ...versions].some((each) => isOurs(each) && each.timestamp >= failed.timestamp);
+  const since = live && !isApplied ? Math.min(live.timestamp, failed.timestamp) : failed.timestamp;
+  const verdict = failed.wasRejected ? "failed" : findHookVerdict(responding, failed.build, since);
   if (verdict === "pending") return { step: { kind: "hook_running" }, wait: "hook" };
   if (verdict === "none" && live && !isOurs(live)) return { step: { kind: "built_upon" } };
   if (verdict === "none") return { step: { kind: "not_rejected" } };
