@@ -9,7 +9,8 @@
  *   anything else                     fails with `source_changed`
  *
  * A different mtime fails even if the content is equal, because a source that alternates between two states could yield
- * the same mixture twice. The exception is a directory with excluded entries, which may come and go during the scan.
+ * the same mixture twice. The exceptions are a directory with excluded entries, which may come and go during the scan,
+ * and one on a remote file system. Only their names are compared, and all files are then checked once more.
  */
 import type { IndexBody } from "../../core/index/builder.ts";
 import { type IndexRange, uncoveredRanges } from "../../core/index/trees/common-ranges.ts";
@@ -55,7 +56,12 @@ type Verification = VerifyRequest & {
   directories: ReadonlyMap<string, CachedDirectory> | null;
   /** Number of entries checked since the last checkpoint. */
   checked: number;
+  /** True if a directory has passed by its names alone, although its mtime has changed. */
+  hasIgnoredMtime: boolean;
 };
+
+/** `files` includes symbolic links. */
+type Scope = "all" | "files";
 
 const ANY_MODE = { set: 0, clear: 0 } as const;
 
@@ -64,7 +70,6 @@ const ANY_MODE = { set: 0, clear: 0 } as const;
  * if another one takes its name.
  */
 export function* verifySource(request: VerifyRequest, precompose?: Precompose): StorageRoutine<void> {
-  const { tree } = request;
   const top = yield* repinRoot(request.root);
   const patterns =
     request.exclusions === undefined ? null : createExclusions(request.exclusions.rules, precompose);
@@ -76,18 +81,26 @@ export function* verifySource(request: VerifyRequest, precompose?: Precompose): 
     open: [],
     directories: null,
     checked: 0,
+    hasIgnoredMtime: false,
   };
   try {
-    for (const { first, end } of rangesToVerify(request))
-      for (let from = first; from < end;) {
-        const directoryEnd = entryOfDirectory(tree, (tree.directoryOf[from] ?? 0) + 1);
-        const to = Math.min(end, directoryEnd, from + STATS_PER_CHECKPOINT);
-        yield* verifyRange(verification, from, to);
-        from = to;
-      }
+    yield* verifyEntries(verification, "all");
+    // Such a directory may have changed and changed back. Its names match the files only if those outlast the new listing.
+    if (verification.hasIgnoredMtime) yield* verifyEntries(verification, "files");
   } finally {
     for (const { handle } of verification.open) yield* close(handle);
   }
+}
+
+function* verifyEntries(verification: Verification, scope: Scope): StorageRoutine<void> {
+  const { tree } = verification;
+  for (const { first, end } of rangesToVerify(verification))
+    for (let from = first; from < end;) {
+      const directoryEnd = entryOfDirectory(tree, (tree.directoryOf[from] ?? 0) + 1);
+      const to = Math.min(end, directoryEnd, from + STATS_PER_CHECKPOINT);
+      yield* verifyRange(verification, from, to, scope);
+      from = to;
+    }
 }
 
 /**
@@ -100,7 +113,12 @@ function rangesToVerify({ tree, observed, skipsCached }: VerifyRequest): readonl
 }
 
 /** Verifies the entries [`from`, `to`), which must all be in one directory. */
-function* verifyRange(verification: Verification, from: number, to: number): StorageRoutine<void> {
+function* verifyRange(
+  verification: Verification,
+  from: number,
+  to: number,
+  scope: Scope,
+): StorageRoutine<void> {
   const { tree, observed } = verification;
   const path = pathOf(tree, entryOfDirectory(tree, tree.directoryOf[from] ?? 0));
   const dir = yield* withSourceEntry(path, enter(verification, path));
@@ -112,7 +130,8 @@ function* verifyRange(verification: Verification, from: number, to: number): Sto
   });
   for (let entry = nextSuspect(observed.flags, same, from, from); entry < to;) {
     const suspect = pathOf(tree, entry);
-    if (!(yield* withSourceEntry(suspect, isUnchangedOnReread(verification, dir, entry))))
+    const isSkipped = scope === "files" && entryOf(tree, entry).kind === "directory";
+    if (!isSkipped && !(yield* withSourceEntry(suspect, isUnchangedOnReread(verification, dir, entry))))
       refuse("source_changed", suspect);
     yield* checkpoint();
     entry = nextSuspect(observed.flags, same, from, entry + 1);
@@ -157,6 +176,7 @@ function* isUnchangedOnReread(verification: Verification, dir: Handle, at: numbe
     const hasExcluded = included.length < listed.length || hadExcluded(verification, prefix);
     // Some FUSE file systems report the current time as the mtime of every directory.
     const ignoresMtime = hasExcluded || hasFlag(observed.flags, at, REMOTE);
+    verification.hasIgnoredMtime ||= !isUnmodified;
     return (isUnmodified || ignoresMtime) && hasSameNames(verification, prefix, included);
   }
   if (!isUnmodified) return false;
