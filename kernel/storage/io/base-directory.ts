@@ -20,6 +20,7 @@ import {
   unless,
   usingPathAndParents,
   usingPath,
+  list,
   listMounts,
   orElse,
   stat,
@@ -97,6 +98,16 @@ export function* usingBaseAt<T>(
   use: BaseRoutine<T>,
 ): StorageRoutine<T> {
   return yield* openBase(location, yield* rootsOf(location, imagesRoot(location.root)), names, missing, use);
+}
+
+/** Returns true if the versions directory has an entry for the base directory at `names`, even if that one is missing. */
+export function* hasHiddenEntries(
+  { versions }: DirectoryLocation,
+  names: readonly FileName[],
+): StorageRoutine<boolean> {
+  if (versions === undefined) return false;
+  const entries = yield* unless("missing", usingPath(yield* imagesRoot(versions.root), names, list));
+  return entries !== null && entries.length > 0;
 }
 
 /**

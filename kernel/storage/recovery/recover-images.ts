@@ -23,7 +23,7 @@ import { type PathRecords, type BaseDirectoryRecords, readRecords } from "./read
 import { foreignTreeProblem } from "./startup-checks.ts";
 import { isDeleted } from "./find-deleted-trees.ts";
 import { hasAssignedTime } from "../commit/foreign-content.ts";
-import { usingBaseAt } from "../io/base-directory.ts";
+import { hasHiddenEntries, usingBaseAt } from "../io/base-directory.ts";
 import {
   attachTree,
   type Base,
@@ -50,12 +50,16 @@ export function* recoverBase(
 ): StorageRoutine<void> {
   const read = yield* readRecords(recovery, states, path);
   yield* attempt(recovery, path, sync(states)); // The process that wrote these files may have died before syncing them.
+  const names = directoriesBelowRoot(path);
+  // Only the first commit makes a base directory durable, so a power failure may keep just its stages in the versions directory.
+  const isNew = !isInsideImage && !read.unreadable && read.records.every((each) => each.committed === null);
+  const missing = isNew && (yield* orElse(false, hasHiddenEntries(images, names))) ? "create" : "fail";
   const recovered = yield* attempt(
     recovery,
     path,
     unless(
       "missing",
-      usingBaseAt(images, directoriesBelowRoot(path), "fail", (base, parents) =>
+      usingBaseAt(images, names, missing, (base, parents) =>
         recoverImages(recovery, base, parents, states, { ...images, path }, read, isInsideImage),
       ),
     ),
