@@ -9,8 +9,8 @@
  *   anything else                     fails with `source_changed`
  *
  * A different mtime fails even if the content is equal, because a source that alternates between two states could yield
- * the same mixture twice. The exceptions are a directory with excluded entries, which may come and go during the scan,
- * and one on a remote file system. Only their names are compared, and all files are then checked once more.
+ * the same mixture twice. The exceptions are a directory with exclusion patterns, where an excluded entry may come and go
+ * between two listings, and one on a remote file system. Only their names are compared, and all files are then checked once more.
  */
 import type { IndexBody } from "../../core/index/builder.ts";
 import { type IndexRange, uncoveredRanges } from "../../core/index/trees/common-ranges.ts";
@@ -37,7 +37,7 @@ import { statNames } from "../io/batch-syscalls.ts";
 import { partsOfPath } from "../io/on-disk-names.ts";
 import { refuse } from "../io/storage-error.ts";
 import type { DiskRequest } from "../disk-requests.ts";
-import { createExclusions, type Exclusions, type Precompose } from "./exclusions.ts";
+import { createExclusions, type Exclusions, type NameFilter, type Precompose } from "./exclusions.ts";
 import { withSourceEntry, digestEntry } from "./source-walk.ts";
 import { hasFlag, isSameExceptCtime, isSameInode, RACY, REMOTE } from "./stat-fingerprints.ts";
 
@@ -46,8 +46,6 @@ type VerifyRequest = DiskRequest<"verify_source">;
 type Verification = VerifyRequest & {
   readonly top: Handle;
   readonly patterns: Exclusions | null;
-  /** The directories in which the walk excluded an entry, each with a trailing slash. Built lazily. */
-  withExcluded: ReadonlySet<string> | null;
   /**
    * The stack of open directories below the root. Entries are in depth-first order, so each directory is opened once.
    */
@@ -77,7 +75,6 @@ export function* verifySource(request: VerifyRequest, precompose?: Precompose): 
     ...request,
     top,
     patterns,
-    withExcluded: null,
     open: [],
     directories: null,
     checked: 0,
@@ -172,10 +169,10 @@ function* isUnchangedOnReread(verification: Verification, dir: Handle, at: numbe
     if (!isSameInode(observed.stamps, at, stamps, 0)) return false;
     const prefix = (entry.path === "/" ? entry.path : `${entry.path}/`) as ByteString;
     const listed = yield* list(dir);
-    const included = yield* withoutExcluded(verification, dir, prefix, listed);
-    const hasExcluded = included.length < listed.length || hadExcluded(verification, prefix);
+    const filter = verification.patterns?.filterIn(prefix) ?? null;
+    const included = filter === null ? listed : yield* withoutExcluded(dir, listed, filter);
     // Some FUSE file systems report the current time as the mtime of every directory.
-    const ignoresMtime = hasExcluded || hasFlag(observed.flags, at, REMOTE);
+    const ignoresMtime = filter !== null || hasFlag(observed.flags, at, REMOTE);
     verification.hasIgnoredMtime ||= !isUnmodified;
     return (isUnmodified || ignoresMtime) && hasSameNames(verification, prefix, included);
   }
@@ -185,13 +182,10 @@ function* isUnchangedOnReread(verification: Verification, dir: Handle, at: numbe
 }
 
 function* withoutExcluded(
-  { patterns }: Verification,
   dir: Handle,
-  prefix: ByteString,
   names: readonly FileName[],
+  filter: NameFilter,
 ): StorageRoutine<readonly FileName[]> {
-  const filter = patterns?.filterIn(prefix) ?? null;
-  if (filter === null) return names;
   const included: FileName[] = [];
   for (const name of names) {
     const [asFile, asDirectory] = [filter(name, false) === "excluded", filter(name, true) === "excluded"];
@@ -200,12 +194,6 @@ function* withoutExcluded(
       included.push(name);
   }
   return included;
-}
-
-function hadExcluded(verification: Verification, prefix: ByteString): boolean {
-  const parentOf = (path: string): string => path.slice(0, path.lastIndexOf("/", path.length - 2) + 1);
-  verification.withExcluded ??= new Set(verification.exclusions?.excluded.map(parentOf));
-  return verification.withExcluded.has(prefix);
 }
 
 function hasSameNames(verification: Verification, prefix: ByteString, listed: readonly FileName[]): boolean {

@@ -131,13 +131,16 @@ test.each<[string, WorldEdit]>([
   });
 });
 
-const addAndDelete: WorldEdit = (w) => [putPath(w, "/source/d/x", ""), deletePath(w, "/source/d/x")];
+const addAndDelete =
+  (path: string): WorldEdit =>
+  (w) => [putPath(w, path, ""), deletePath(w, path)];
 
 test.each<[string, WorldEdit, number, string | null]>([
   ["no change to racy entries", () => {}, RACY, null],
   ["a rewrite with equal content", (w) => overwritePath(w, "/source/d/f", "1"), 0, "/d/f"],
-  ["a transient file", addAndDelete, 0, "/d"],
-  ["a transient file on a remote file system", addAndDelete, REMOTE, null],
+  ["a transient file where no pattern applies", addAndDelete("/source/x"), 0, "/"],
+  ["a transient file on a remote file system", addAndDelete("/source/x"), REMOTE, null],
+  ["a transient excluded file", addAndDelete("/source/d/a.log"), 0, null],
   ["a deletion on a remote file system", (w) => deletePath(w, "/source/d/f"), REMOTE, "/d"],
   ["a rename on a remote file system", (w) => populateTree(w, root, { g: "1" }, ["d"]), REMOTE, "/d"],
   ["a replaced directory on a remote file system", (w) => putPath(w, "/source/e", null), REMOTE, "/e"],
@@ -147,8 +150,9 @@ test.each<[string, WorldEdit, number, string | null]>([
   ["a deleted excluded directory", (w) => deletePath(w, "/source/e/cache"), 0, null],
 ])("verification fails only if the image could be affected: %s", (_, edit, flags, changed) => {
   const world = sourceWith({
-    ".ciruelaignore": "*.log\ncache/",
+    "d/.ciruelaignore": "*.log\ncache/",
     "d/f": "1",
+    "e/.ciruelaignore": "cache/",
     "e/cache": null,
     link: { to: "d" },
   });
