@@ -42,6 +42,7 @@ import {
   repinRoot,
   root,
   stat,
+  unless,
   using,
   usingPath,
 } from "../io/syscalls.ts";
@@ -266,12 +267,11 @@ function* addNames(
     if (++state.statsSinceCheckpoint >= STATS_PER_CHECKPOINT) yield* pause(state);
     const nth = at % BATCH_FILES_MAX;
     if (nth === 0) batch = yield* tryStatNames(dir, names.slice(at, at + BATCH_FILES_MAX));
-    // An excluded entry may vanish or be inaccessible without failing the walk.
-    if (batch === null && filter?.(name, false) === "excluded" && filter(name, true) === "excluded") {
+    const found = batch ?? (yield* withSourceEntry(path, statUnlessExcluded(dir, name, filter)));
+    if (found === null) {
       state.excluded.push(path);
       continue;
     }
-    const found = batch ?? (yield* withSourceEntry(path, statNames(dir, [name])));
     const position = batch === null ? 0 : nth;
     const { kind, mode, size } = entryStatAt(found, position);
     if (filter?.(name, kind === "directory") === "excluded") {
@@ -304,6 +304,21 @@ function* addNames(
   }
   if (compared !== null) queueUnchangedBefore(merge, compared, null);
   return directories;
+}
+
+/**
+ * Returns null for an excluded entry, which may vanish or be inaccessible without failing the walk. The type of a vanished
+ * entry is unknown, so a pattern for either type excludes it.
+ */
+function* statUnlessExcluded(
+  dir: Handle,
+  name: FileName,
+  filter: NameFilter | null,
+): StorageRoutine<BatchStat | null> {
+  const [asFile, asDirectory] = [false, true].map((each) => filter?.(name, each) === "excluded");
+  if (asFile && asDirectory) return null;
+  const status = statNames(dir, [name]);
+  return yield* asFile || asDirectory ? unless("missing", status) : status;
 }
 
 function checkPredatesWalk(state: WalkState, { isLocal, settledAtMs }: BatchStat, nth: number): void {

@@ -11,6 +11,9 @@
  * A different mtime fails even if the content is equal, because a source that alternates between two states could yield
  * the same mixture twice. The exceptions are a directory with exclusion patterns, where an excluded entry may come and go
  * between two listings, and one on a remote file system. Only their names are compared, and all files are then checked once more.
+ *
+ * A file that keeps moving between such directories, or trees that keep being swapped, can look the same to both passes. The
+ * local entries whose fingerprints differ are therefore also examined several times in quick succession.
  */
 import type { IndexBody } from "../../core/index/builder.ts";
 import { type IndexRange, uncoveredRanges } from "../../core/index/trees/common-ranges.ts";
@@ -56,12 +59,16 @@ type Verification = VerifyRequest & {
   checked: number;
   /** True if a directory has passed by its names alone, although its mtime has changed. */
   hasIgnoredMtime: boolean;
+  /** The local entries that have passed, although their fingerprints differ. */
+  readonly touched: Set<number>;
 };
 
-/** `files` includes symbolic links. */
-type Scope = "all" | "files";
+/** `files` includes symbolic links. `metadata` covers all entries, but reads no file. */
+type Scope = "all" | "files" | "metadata";
 
 const ANY_MODE = { set: 0, clear: 0 } as const;
+/** Number of further examinations of each touched entry. To stay unseen, a change has to recur during each round. */
+const RECHECK_ROUNDS = 4;
 
 /**
  * Verifies that the source is unchanged. It also pins the root, so that blocks are later read from this directory even
@@ -79,11 +86,15 @@ export function* verifySource(request: VerifyRequest, precompose?: Precompose): 
     directories: null,
     checked: 0,
     hasIgnoredMtime: false,
+    touched: new Set(),
   };
   try {
     yield* verifyEntries(verification, "all");
+    if (!verification.hasIgnoredMtime) return;
+    for (let round = 0; round < RECHECK_ROUNDS; round++)
+      for (const at of verification.touched) yield* verifyRange(verification, at, at + 1, "metadata");
     // Such a directory may have changed and changed back. Its names match the files only if those outlast the new listing.
-    if (verification.hasIgnoredMtime) yield* verifyEntries(verification, "files");
+    yield* verifyEntries(verification, "files");
   } finally {
     for (const { handle } of verification.open) yield* close(handle);
   }
@@ -128,8 +139,12 @@ function* verifyRange(
   for (let entry = nextSuspect(observed.flags, same, from, from); entry < to;) {
     const suspect = pathOf(tree, entry);
     const isSkipped = scope === "files" && entryOf(tree, entry).kind === "directory";
-    if (!isSkipped && !(yield* withSourceEntry(suspect, isUnchangedOnReread(verification, dir, entry))))
+    if (
+      !isSkipped &&
+      !(yield* withSourceEntry(suspect, isUnchangedOnReread(verification, dir, entry, scope)))
+    )
       refuse("source_changed", suspect);
+    if (same[entry - from] !== 1 && !hasFlag(observed.flags, entry, REMOTE)) verification.touched.add(entry);
     yield* checkpoint();
     entry = nextSuspect(observed.flags, same, from, entry + 1);
   }
@@ -159,7 +174,12 @@ function* enter({ top, open }: Verification, path: ByteString): StorageRoutine<H
   return open.at(-1)?.handle ?? top;
 }
 
-function* isUnchangedOnReread(verification: Verification, dir: Handle, at: number): StorageRoutine<boolean> {
+function* isUnchangedOnReread(
+  verification: Verification,
+  dir: Handle,
+  at: number,
+  scope: Scope,
+): StorageRoutine<boolean> {
   const { tree, observed } = verification;
   const entry = entryOf(tree, at);
   const name = baseNameOf(tree, at) as FileName;
@@ -176,7 +196,7 @@ function* isUnchangedOnReread(verification: Verification, dir: Handle, at: numbe
     verification.hasIgnoredMtime ||= !isUnmodified;
     return (isUnmodified || ignoresMtime) && hasSameNames(verification, prefix, included);
   }
-  if (!isUnmodified) return false;
+  if (!isUnmodified || scope === "metadata") return isUnmodified;
   if (entry.kind === "link") return (yield* readLink(dir, name)) === entry.target;
   return equalBytes(yield* digestEntry(dir, tree, at, observed.stamps), hashesOf(tree, at));
 }

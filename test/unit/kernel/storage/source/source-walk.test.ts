@@ -15,6 +15,7 @@ import {
   deletePath,
   deployTree,
   failAt,
+  interceptCalls,
   listPath,
   overwritePath,
   putPath,
@@ -97,14 +98,18 @@ test.each([
 });
 
 test.each([
-  ["x", "fine"],
-  ["x/", "io"],
-  ["x\n!x/", "io"],
-])("an inaccessible entry is skipped only if %j excludes it whatever its type", (patterns, code) => {
+  ["io", "x", "fine"],
+  ["io", "x/", "io"],
+  ["io", "x\n!x/", "io"],
+  ["missing", "x/", "fine"],
+  ["missing", "x\n!x/", "fine"],
+  ["missing", "y/", "source_changed"],
+] as const)("a walk in which `x` fails with %s under the patterns %j returns %s", (cause, patterns, code) => {
   const world = sourceWith({ ".ciruelaignore": patterns, x: "1" });
   const view = withFailingCalls(
     world,
     (call) => call.call === "stat_names" && call.names.includes(fileName("x")),
+    cause,
   );
   expect(runForCode(view, WALK)).toBe(code);
 });
@@ -166,6 +171,31 @@ test.each<[string, WorldEdit, number, string | null]>([
   const result = runDiskRequest(world, { ...walked, kind: "verify_source", root, skipsCached: false });
   expect(result).toMatchObject(changed === null ? { ok: true } : { code: "source_changed", detail: changed });
   expect(world.openHandles()).toBe(0);
+});
+
+test("verification finds a file that moved between directories with patterns during both passes", () => {
+  const world = sourceWith({ ".ciruelaignore": "*.log", a: null, b: null });
+  const walked = mustRun(world, "tree", WALK);
+  const { tree } = walked;
+  tree.hashes.set(
+    mustRun(world, "digests", { kind: "digest_files", root, tree, from: 0, to: tree.entryCount }).hashes,
+  );
+  addAndDelete("/source/a/token")(world);
+  putPath(world, "/source/b/token", "");
+  let hasMoved = false;
+  const view = interceptCalls(world, (label, perform) => {
+    const result = perform();
+    if (label === "list /source/a" && !hasMoved) {
+      hasMoved = true;
+      deletePath(world, "/source/b/token");
+      putPath(world, "/source/a/token", "");
+    }
+    return result;
+  });
+  expect(runDiskRequest(view, { ...walked, kind: "verify_source", root, skipsCached: false })).toMatchObject({
+    code: "source_changed",
+    detail: "/a",
+  });
 });
 
 test.each([
