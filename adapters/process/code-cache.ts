@@ -17,7 +17,7 @@ const DISABLE_VARIABLE = "CIRUELA_NO_CODE_CACHE";
 const CHECKSUM_BYTES = 4;
 const OTHERS_WRITE = 0o022;
 /**
- * Maximum number of code cache files, each 1 to 2 MiB. For each V8 version and set of flags, a server needs three files
+ * Maximum number of code cache files, each up to about 9 MiB. For each V8 version and set of flags, a server needs three files
  * and a client one.
  */
 const FILES_MAX = 16;
