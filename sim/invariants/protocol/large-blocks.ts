@@ -6,16 +6,17 @@ import { cborFieldOf, hexFieldOf } from "../frame-decoder.ts";
 import type { InvariantFactory } from "../invariant.ts";
 import { Violation } from "../violation.ts";
 import { hasTrueMessages } from "./preconditions.ts";
+import { SMALL_BLOCK_BYTES } from "../../model/facts.ts";
 import { type Model } from "../../model/model.ts";
+import type { ClientSpec } from "../../runner/protocols/protocol-interface.ts";
 
 /** A client refuses an upload only if it has large blocks, and the feature was missing on a server. */
-export function mayRefuseLargeBlocks(model: Model, upload: { readonly hasLargeBlocks?: boolean }): boolean {
+export function mayRefuseLargeBlocks(model: Model, { upload, part }: ClientSpec): boolean {
+  // A partial upload keeps the block size of the version that it changes.
+  const isLarge = part === null ? upload.hasLargeBlocks === true : part.tree.blockBytes > SMALL_BLOCK_BYTES;
   const isMissingFeature = (host: string): boolean =>
     model.configsSince(host, 0).some(({ features }) => !features.includes("large-blocks"));
-  return (
-    upload.hasLargeBlocks === true &&
-    ([...model.servers.keys()].some(isMissingFeature) || !hasTrueMessages(model))
-  );
+  return isLarge && ([...model.servers.keys()].some(isMissingFeature) || !hasTrueMessages(model));
 }
 
 export const withheldLargeBlocks: InvariantFactory = ({ model }) => {

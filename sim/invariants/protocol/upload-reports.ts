@@ -207,7 +207,7 @@ export const consistentReports: InvariantFactory = ({ model, clients }) => {
         if (
           report.type === "error" &&
           !(report.code === SOURCE_EMPTY && client.upload.isEmpty) &&
-          !(report.code === "large_blocks_unsupported" && mayRefuseLargeBlocks(model, client.upload)) &&
+          !(report.code === "large_blocks_unsupported" && mayRefuseLargeBlocks(model, client)) &&
           hasIntactDisk(model, host.name)
         )
           throw new Violation("source_blamed", `${host.name} reports ${report.code} of ${report.detail}`);
