@@ -159,7 +159,12 @@ function withMovedLine(script: Script, { pick, below, oneIn }: Random): Script {
     -Math.min(gap, below(1 + Math.floor(gap / MILLISECOND)) * MILLISECOND),
     below(pick(50, 2_000, 20_000)) * MILLISECOND,
   );
-  return { ...script, lines: lines.map((each, at) => (at < nth ? each : { ...each, at: each.at + shift })) };
+  // A written script need not be in order of time, and a line without a time can follow any other.
+  const stays = (each: Line, position: number): boolean => position < nth || each.at < line.at;
+  return {
+    ...script,
+    lines: lines.map((each, at) => (stays(each, at) ? each : { ...each, at: each.at + shift })),
+  };
 }
 
 /** Removes one line. A `join` stays, because later lines name its server. */

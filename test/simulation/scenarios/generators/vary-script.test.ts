@@ -37,3 +37,11 @@ test("a variation depends only on its arguments", () => {
   const vary = () => [1, 2, 3, 4, 5, 6, 7, 8].map((seed) => varyScript(generateScript(5), 5, seed));
   expect(vary()).toEqual(vary());
 });
+
+test("moving a line leaves a later line without a time at the start of the run", () => {
+  const parent = parse(
+    "seed 1\ncluster 3\nconfig n3 clean=no\nat 1s upload c1 /site/a #1 to n1\nwhen n1 committing crash n1",
+  );
+  const lines = Array.from({ length: 300 }, (_, seed) => varyScript(parent, null, seed).lines).flat();
+  expect(lines.filter(({ at }) => at < 0)).toEqual([]);
+});
