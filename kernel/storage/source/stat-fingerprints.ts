@@ -95,6 +95,11 @@ export function isSameExceptCtime(
   );
 }
 
+/** Returns true if an entry still has its fingerprint, given a result of `statNames` for that entry alone. */
+export function hasFingerprint(stamps: Uint32Array, entry: number, found: Uint32Array): boolean {
+  return hasEqualWords(stamps, entry * FINGERPRINT_WORDS, found, 0, FINGERPRINT_WORDS);
+}
+
 function hasEqualWords(
   words: Uint32Array,
   at: number,

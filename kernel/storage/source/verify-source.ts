@@ -9,11 +9,11 @@
  *   anything else                     fails with `source_changed`
  *
  * A different mtime fails even if the content is equal, because a source that alternates between two states could yield
- * the same mixture twice. The exceptions are a directory with exclusion patterns, where an excluded entry may come and go
- * between two listings, and one on a remote file system. Only their names are compared, and all files are then checked once more.
+ * the same mixture twice. The exceptions are a directory with excluded entries, which may come and go during the scan,
+ * and one on a remote file system. Only their names are compared, several times, and all files are then checked once more.
  *
- * A file that keeps moving between such directories, or trees that keep being swapped, can look the same to both passes. The
- * local entries whose fingerprints differ are therefore also examined several times in quick succession.
+ * A directory with patterns but no excluded entry may have held a short-lived one, or a file that keeps moving between
+ * directories. It passes only if repeated listings find an excluded entry, or prove that all names existed at one moment.
  */
 import type { IndexBody } from "../../core/index/builder.ts";
 import { type IndexRange, uncoveredRanges } from "../../core/index/trees/common-ranges.ts";
@@ -42,7 +42,14 @@ import { refuse } from "../io/storage-error.ts";
 import type { DiskRequest } from "../disk-requests.ts";
 import { createExclusions, type Exclusions, type NameFilter, type Precompose } from "./exclusions.ts";
 import { withSourceEntry, digestEntry } from "./source-walk.ts";
-import { hasFlag, isSameExceptCtime, isSameInode, RACY, REMOTE } from "./stat-fingerprints.ts";
+import {
+  hasFingerprint,
+  hasFlag,
+  isSameExceptCtime,
+  isSameInode,
+  RACY,
+  REMOTE,
+} from "./stat-fingerprints.ts";
 
 type VerifyRequest = DiskRequest<"verify_source">;
 
@@ -59,8 +66,14 @@ type Verification = VerifyRequest & {
   checked: number;
   /** True if a directory has passed by its names alone, although its mtime has changed. */
   hasIgnoredMtime: boolean;
-  /** The local entries that have passed, although their fingerprints differ. */
-  readonly touched: Set<number>;
+  /** The local entries that have passed although their fingerprints differ, with the time when their last change settles. */
+  readonly touched: Map<number, number>;
+  /** The local directories with a new mtime in which neither the walk nor this pass has found an excluded entry. */
+  readonly unexplained: Set<number>;
+  /** True if an excluded entry has appeared in one of the `unexplained` directories. */
+  hasSeenShortLived: boolean;
+  /** The directories in which a listing had an excluded entry, each with a trailing slash. Built lazily. */
+  withExcluded: Set<string> | null;
 };
 
 /** `files` includes symbolic links. `metadata` covers all entries, but reads no file. */
@@ -68,7 +81,8 @@ type Scope = "all" | "files" | "metadata";
 
 const ANY_MODE = { set: 0, clear: 0 } as const;
 /** Number of further examinations of each touched entry. To stay unseen, a change has to recur during each round. */
-const RECHECK_ROUNDS = 4;
+const RECHECK_ROUNDS = { min: 4, max: 4_096 } as const;
+const RECHECK_TIMEOUT_MS = 250;
 
 /**
  * Verifies that the source is unchanged. It also pins the root, so that blocks are later read from this directory even
@@ -86,23 +100,55 @@ export function* verifySource(request: VerifyRequest, precompose?: Precompose): 
     directories: null,
     checked: 0,
     hasIgnoredMtime: false,
-    touched: new Set(),
+    touched: new Map(),
+    unexplained: new Set(),
+    hasSeenShortLived: false,
+    withExcluded: null,
   };
   try {
-    yield* verifyEntries(verification, "all");
+    yield* verifyEntries(verification, "all", request.skipsCached);
     if (!verification.hasIgnoredMtime) return;
-    for (let round = 0; round < RECHECK_ROUNDS; round++)
-      for (const at of verification.touched) yield* verifyRange(verification, at, at + 1, "metadata");
-    // Such a directory may have changed and changed back. Its names match the files only if those outlast the new listing.
-    yield* verifyEntries(verification, "files");
+    // The tree need not be the state in which the walk began: a file may have moved to a directory that it had passed.
+    if (request.skipsCached) yield* verifyEntries(verification, "all");
+    yield* recheckTouched(verification);
   } finally {
     for (const { handle } of verification.open) yield* close(handle);
   }
 }
 
-function* verifyEntries(verification: Verification, scope: Scope): StorageRoutine<void> {
+/**
+ * Examines the touched entries in rounds, and then all other entries once more, because a directory may have changed and
+ * changed back.
+ *
+ * If at most one touched entry has changed since the previous round began, all of them matched the tree at the moment when
+ * that round examined that entry. So did every entry that is still untouched afterwards.
+ */
+function* recheckTouched(verification: Verification): StorageRoutine<void> {
+  const { tree, top, touched, unexplained } = verification;
+  const startedAtMs = (yield* statNames(top, [])).nowMs;
+  for (let round = 1, previousMs = startedAtMs; ; round++) {
+    const { nowMs } = yield* statNames(top, []);
+    for (const at of touched.keys()) yield* verifyRange(verification, at, at + 1, "metadata");
+    const unsettled = [...touched.values()].filter((settledAtMs) => settledAtMs > previousMs);
+    previousMs = nowMs;
+    if (round < RECHECK_ROUNDS.min) continue;
+    const [suspect] = unexplained;
+    if (suspect === undefined || verification.hasSeenShortLived)
+      return yield* verifyEntries(verification, "files");
+    if (unsettled.length <= 1) {
+      const known = touched.size;
+      yield* verifyEntries(verification, "all");
+      if (touched.size === known) return;
+      refuse("source_changed", pathOf(tree, [...touched.keys()][known] ?? suspect));
+    }
+    if (round === RECHECK_ROUNDS.max || nowMs - startedAtMs > RECHECK_TIMEOUT_MS)
+      refuse("source_changed", pathOf(tree, suspect));
+  }
+}
+
+function* verifyEntries(verification: Verification, scope: Scope, skipsCached = false): StorageRoutine<void> {
   const { tree } = verification;
-  for (const { first, end } of rangesToVerify(verification))
+  for (const { first, end } of rangesToVerify({ ...verification, skipsCached }))
     for (let from = first; from < end;) {
       const directoryEnd = entryOfDirectory(tree, (tree.directoryOf[from] ?? 0) + 1);
       const to = Math.min(end, directoryEnd, from + STATS_PER_CHECKPOINT);
@@ -144,7 +190,6 @@ function* verifyRange(
       !(yield* withSourceEntry(suspect, isUnchangedOnReread(verification, dir, entry, scope)))
     )
       refuse("source_changed", suspect);
-    if (same[entry - from] !== 1 && !hasFlag(observed.flags, entry, REMOTE)) verification.touched.add(entry);
     yield* checkpoint();
     entry = nextSuspect(observed.flags, same, from, entry + 1);
   }
@@ -183,18 +228,27 @@ function* isUnchangedOnReread(
   const { tree, observed } = verification;
   const entry = entryOf(tree, at);
   const name = baseNameOf(tree, at) as FileName;
-  const { stamps } = yield* statNames(dir, entry.kind === "directory" ? [] : [name]);
+  const { stamps, settledAtMs } = yield* statNames(dir, entry.kind === "directory" ? [] : [name]);
   const isUnmodified = isSameExceptCtime(observed.stamps, at, stamps, 0);
+  const isRemote = hasFlag(observed.flags, at, REMOTE);
+  if (!isRemote && !hasFingerprint(observed.stamps, at, stamps))
+    verification.touched.set(at, settledAtMs[0] ?? Infinity);
   if (entry.kind === "directory") {
     if (!isSameInode(observed.stamps, at, stamps, 0)) return false;
     const prefix = (entry.path === "/" ? entry.path : `${entry.path}/`) as ByteString;
     const listed = yield* list(dir);
     const filter = verification.patterns?.filterIn(prefix) ?? null;
     const included = filter === null ? listed : yield* withoutExcluded(dir, listed, filter);
-    // Some FUSE file systems report the current time as the mtime of every directory.
-    const ignoresMtime = filter !== null || hasFlag(observed.flags, at, REMOTE);
+    if (!hasSameNames(verification, prefix, included)) return false;
     verification.hasIgnoredMtime ||= !isUnmodified;
-    return (isUnmodified || ignoresMtime) && hasSameNames(verification, prefix, included);
+    // Some FUSE file systems report the current time as the mtime of every directory.
+    if (isUnmodified || isRemote) return true;
+    if (included.length < listed.length) {
+      verification.hasSeenShortLived ||= verification.unexplained.has(at);
+      directoriesWithExcluded(verification).add(prefix);
+    }
+    if (!directoriesWithExcluded(verification).has(prefix)) verification.unexplained.add(at);
+    return filter !== null;
   }
   if (!isUnmodified || scope === "metadata") return isUnmodified;
   if (entry.kind === "link") return (yield* readLink(dir, name)) === entry.target;
@@ -214,6 +268,11 @@ function* withoutExcluded(
       included.push(name);
   }
   return included;
+}
+
+function directoriesWithExcluded(verification: Verification): Set<string> {
+  const parentOf = (path: string): string => path.slice(0, path.lastIndexOf("/", path.length - 2) + 1);
+  return (verification.withExcluded ??= new Set(verification.exclusions?.excluded.map(parentOf)));
 }
 
 function hasSameNames(verification: Verification, prefix: ByteString, listed: readonly FileName[]): boolean {

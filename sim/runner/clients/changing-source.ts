@@ -12,10 +12,11 @@ import type { FsValue, StorageRoutine } from "../../../kernel/storage/io/syscall
 import type { DiskRequest } from "../../../kernel/storage/disk-requests.ts";
 import { flattenRoutine } from "../../../kernel/storage/io/interpreter.ts";
 import { SCANS_MAX } from "../../../kernel/storage/source/source-scan.ts";
-import { toHex } from "../../../kernel/core/base/text.ts";
+import type { ExclusionRules } from "../../../kernel/storage/source/exclusions.ts";
+import { type ByteString, toHex } from "../../../kernel/core/base/text.ts";
 import type { DiskResult } from "../../../kernel/storage/disk-results.ts";
 import type { Crypto } from "../../world/determinism/cached-crypto.ts";
-import type { Content } from "../../world/disk/content/generated-trees.ts";
+import { type Content, fileOf } from "../../world/disk/content/generated-trees.ts";
 import { Violation } from "../../invariants/violation.ts";
 import type { Process } from "../../world/hosts/host-types.ts";
 
@@ -29,15 +30,23 @@ export type ChangingSource = {
   readonly switches: number;
   /** The source directory switches to the other tree each time the client's scan has made this many disk calls. */
   readonly every: number;
+  /** True if the client has a pattern that excludes `EXCLUDED_CONTENT`. */
+  readonly excludes: boolean;
   /** Atomically replaces the tree on the client's disk. */
   readonly change: (from: Content, to: Content) => void;
 };
 
 const SCAN_REQUESTS: readonly DiskRequest["kind"][] = ["walk", "digest_files", "verify_source"];
+const EXCLUDED_NAME = "draft.swp" as ByteString;
+export const EXCLUDED_CONTENT: Content = new Map([[EXCLUDED_NAME, fileOf(new Uint8Array())]]);
+const RULES: ExclusionRules = {
+  files: [],
+  overrides: [{ patterns: [EXCLUDED_NAME], directory: "/" as ByteString, outerPath: "" as ByteString }],
+};
 
 /** Puts the source directory into its initial state, and returns a wrapper for the client's processes. */
 export function startSwitchingSource(source: ChangingSource): (process: Process, crypto: Crypto) => Process {
-  const { client, final, other, switches, every, change } = source;
+  const { client, final, other, switches, every, excludes, change } = source;
   let switchesLeft = switches;
   let calls = 0;
   const current = (): Content => (switchesLeft % 2 === 0 ? final : other);
@@ -80,7 +89,9 @@ export function startSwitchingSource(source: ChangingSource): (process: Process,
     ...process,
     programOf: (request) =>
       SCAN_REQUESTS.includes(request.kind)
-        ? withSwitches(process.programOf(request))
+        ? withSwitches(
+            process.programOf(excludes && request.kind === "walk" ? { ...request, rules: RULES } : request),
+          )
         : process.programOf(request),
     machine: {
       ...process.machine,

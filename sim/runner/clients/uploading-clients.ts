@@ -14,7 +14,7 @@ import { DB_ROOT } from "../../world/network/addresses.ts";
 import type { Crypto } from "../../world/determinism/cached-crypto.ts";
 import { signRecord } from "./record-commands.ts";
 import { injectCacheFault } from "./cache-faults.ts";
-import { startSwitchingSource } from "./changing-source.ts";
+import { EXCLUDED_CONTENT, startSwitchingSource } from "./changing-source.ts";
 import { installDiskErrorHook } from "../faults/disk-errors.ts";
 import {
   updateTreeInPlace,
@@ -145,15 +145,19 @@ function changingSourceOf(
   verb: UploadVerb,
   final: Content,
 ): ReturnType<typeof startSwitchingSource> | null {
-  const { other, files, bytes, switches = 1, every = 10 } = verb;
+  const { other, files, bytes, switches = 1, every = 10, excludes = false } = verb;
   if (other === undefined) return null;
   const change = (from: Content, to: Content): void => {
     host.disk.setFaultHook(null); // the script's disk faults apply only to the client's own calls
     updateTreeInPlace(host.disk, SOURCE_ROOT, from, to);
+    if (excludes) {
+      updateTreeInPlace(host.disk, SOURCE_ROOT, new Map(), EXCLUDED_CONTENT);
+      updateTreeInPlace(host.disk, SOURCE_ROOT, EXCLUDED_CONTENT, new Map());
+    }
     installDiskErrorHook(cluster, host);
   };
   const trees = { final, other: contentOf(other, files, bytes) };
-  return startSwitchingSource({ ...trees, client: host.name, switches, every, change });
+  return startSwitchingSource({ ...trees, client: host.name, switches, every, excludes, change });
 }
 
 /** Reads a client's source directory, which need not hold the tree of its `upload` line. */

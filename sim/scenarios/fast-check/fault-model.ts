@@ -56,7 +56,7 @@ function fitUpload(
 ): UploadVerb {
   const last = earlier.findLast((each) => each.kind === "upload")?.client;
   const back = verb.back ?? (verb.stops === undefined ? undefined : last);
-  const isSwitched = verb.switches !== undefined || verb.every !== undefined;
+  const isSwitched = verb.switches !== undefined || verb.every !== undefined || verb.excludes === true;
   const mode = isAppendOnly === (verb.mode === "replace") ? "append" : "replace";
   const isCached = verb.caches === true || verb.cacheFault !== undefined;
   return {

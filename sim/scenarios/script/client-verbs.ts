@@ -180,6 +180,10 @@ export const CLIENT_VERBS = {
       integerWord(1, 1e6),
       "with `other`: disk calls before each switch, by default 10",
     ),
+    flagOption(
+      "excludes",
+      "with `other`: each switch also creates and deletes a file that a pattern excludes",
+    ),
     flagOption("empty as isEmpty", "the source directory is empty, as after a failed build"),
     optionalOption(
       "back",

@@ -170,7 +170,8 @@ export const CLIENT_FEATURES: FeatureTable = {
       // The source changes during the scan. Changed content fails its hash check anyway, so the two trees differ little.
       (step) => {
         const { first: content, after } = smallChanges(step);
-        const switching = `other=#${after?.(content)} switches=${step.pick(1, 1, 2, 3, 40)} every=${1 + step.below(150)} ${stamps(step)}`;
+        const [other, switches, every] = [after?.(content), step.pick(1, 1, 2, 3, 40), 1 + step.below(150)];
+        const switching = `other=#${other} switches=${switches} every=${every} ${every % 2 === 0 ? "excludes=yes " : ""}${stamps(step)}`;
         return [
           step.oneIn(4)
             ? step.next(`${switching} cache=yes`, { content, client: "c0" })

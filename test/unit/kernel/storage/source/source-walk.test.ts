@@ -1,5 +1,6 @@
 /** Tests the warnings, errors and exclusions of a source walk, and the changes that its verification must notice. */
 import { expect, test } from "vitest";
+import { pathOf } from "../../../../../kernel/core/index/accessors.ts";
 import { DEPTH_MAX } from "../../../../../kernel/core/index/limits.ts";
 import { runRoutine } from "../../../../../kernel/storage/io/interpreter.ts";
 import type { FileStat, FsCode, RootName } from "../../../../../kernel/storage/io/syscall-types.ts";
@@ -196,6 +197,71 @@ test("verification finds a file that moved between directories with patterns dur
     code: "source_changed",
     detail: "/a",
   });
+});
+
+/** Scans the source, and calls `after` with the label of each disk call. Returns the paths, or the code of the failure. */
+function scanWhile(world: SimStorageWorld, after: (label: string, isVerifying: boolean) => void) {
+  let isVerifying = false;
+  const view = interceptCalls(world, (label, perform) => {
+    const result = perform();
+    after(label, isVerifying);
+    return result;
+  });
+  const walked = runDiskRequest(view, WALK);
+  if (!walked.ok) return walked.code;
+  const { tree } = walked.value;
+  const digests = runDiskRequest(world, { kind: "digest_files", root, tree, from: 0, to: tree.entryCount });
+  if (!digests.ok) return digests.code;
+  tree.hashes.set(digests.value.hashes);
+  isVerifying = true;
+  const verified = runDiskRequest(view, { ...walked.value, kind: "verify_source", root, skipsCached: false });
+  return verified.ok ? Array.from({ length: tree.entryCount }, (_, at) => pathOf(tree, at)) : verified.code;
+}
+
+test("a scan with patterns never omits a file that leaves each directory before it is listed", () => {
+  const world = sourceWith({ ".ciruelaignore": "*.log", a: null, "b/token": "" });
+  const move = (from: string, to: string) => [deletePath(world, from), putPath(world, to, "")];
+  const result = scanWhile(world, (label) => {
+    if (label === "list /source/a") move("/source/b/token", "/source/a/token");
+    if (label === "list /source/b") move("/source/a/token", "/source/b/token");
+  });
+  expect(result).toBe("source_changed");
+});
+
+test.each([
+  ["one directory, and no listing finds them", ["a"], false, true],
+  ["two directories, and a listing finds one", ["a", "b"], true, true],
+  ["two directories, and no listing finds them", ["a", "b"], false, false],
+])("excluded files keep appearing in %s", (_, directories, isFound, passes) => {
+  const world = sourceWith({ ".ciruelaignore": "*.log", a: null, b: null });
+  let listings = 0;
+  const result = scanWhile(world, (label, isVerifying) => {
+    if (label.startsWith("list "))
+      for (const each of directories) addAndDelete(`/source/${each}/x.log`)(world);
+    if (isFound && isVerifying && label === "list /source/a" && ++listings === 9)
+      putPath(world, "/source/b/y.log", "");
+  });
+  expect(result).toEqual(passes ? ["/", "/.ciruelaignore", "/a", "/b"] : "source_changed");
+});
+
+test("verification fails if a second directory changes while the first is listed again", () => {
+  const world = sourceWith({ ".ciruelaignore": "*.log", a: null, b: null });
+  let listings = 0;
+  const result = scanWhile(world, (label) => {
+    if (label !== "list /source/b") return;
+    addAndDelete(`/source/${++listings === 1 ? "b" : "a"}/token`)(world);
+  });
+  expect(result).toBe("source_changed");
+});
+
+test("verification examines cached entries too once it has ignored the mtime of a directory", () => {
+  const world = sourceWith({ ".ciruelaignore": "*.log", a: null, "b/x.log": "" });
+  const walked = mustRun(world, "tree", WALK);
+  const observed = { ...walked.observed, cached: [{ before: 1, after: 1, count: 2 }] };
+  addAndDelete("/source/b/token")(world);
+  putPath(world, "/source/a/token", "");
+  const request = { ...walked, observed, kind: "verify_source", root, skipsCached: true } as const;
+  expect(runDiskRequest(world, request)).toMatchObject({ code: "source_changed", detail: "/a" });
 });
 
 test.each([
