@@ -82,7 +82,7 @@ type Scope = "all" | "files" | "metadata";
 const ANY_MODE = { set: 0, clear: 0 } as const;
 /** Number of further examinations of each touched entry. To stay unseen, a change has to recur during each round. */
 const RECHECK_ROUNDS = { min: 4, max: 4_096 } as const;
-const RECHECK_TIMEOUT_MS = 250;
+const RECHECK_TIMEOUT_MS = 500;
 
 /**
  * Verifies that the source is unchanged. It also pins the root, so that blocks are later read from this directory even
@@ -135,15 +135,20 @@ function* recheckTouched(verification: Verification): StorageRoutine<void> {
     const [suspect] = unexplained;
     if (suspect === undefined || verification.hasSeenShortLived)
       return yield* verifyEntries(verification, "files");
-    if (unsettled.length <= 1) {
-      const known = touched.size;
-      yield* verifyEntries(verification, "all");
-      if (touched.size === known) return;
-      refuse("source_changed", pathOf(tree, [...touched.keys()][known] ?? suspect));
-    }
+    if (unsettled.length <= 1 && (yield* areOthersUntouched(verification))) return;
     if (round === RECHECK_ROUNDS.max || nowMs - startedAtMs > RECHECK_TIMEOUT_MS)
       refuse("source_changed", pathOf(tree, suspect));
   }
+}
+
+/** Examines the directories first, which leaves less time for a short-lived excluded entry to touch another one. */
+function* areOthersUntouched(verification: Verification): StorageRoutine<boolean> {
+  const { tree, touched } = verification;
+  const known = touched.size;
+  for (let at = 0, directory = 0; at < tree.entryCount; at = entryOfDirectory(tree, ++directory))
+    yield* verifyRange(verification, at, at + 1, "metadata");
+  if (touched.size === known) yield* verifyEntries(verification, "files");
+  return touched.size === known;
 }
 
 function* verifyEntries(verification: Verification, scope: Scope, skipsCached = false): StorageRoutine<void> {

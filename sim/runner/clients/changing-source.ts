@@ -30,7 +30,7 @@ export type ChangingSource = {
   readonly switches: number;
   /** The source directory switches to the other tree each time the client's scan has made this many disk calls. */
   readonly every: number;
-  /** True if the client has a pattern that excludes `EXCLUDED_CONTENT`. */
+  /** True if the client has a pattern, and each switch creates and deletes files that it excludes. */
   readonly excludes: boolean;
   /** Atomically replaces the tree on the client's disk. */
   readonly change: (from: Content, to: Content) => void;
@@ -38,7 +38,6 @@ export type ChangingSource = {
 
 const SCAN_REQUESTS: readonly DiskRequest["kind"][] = ["walk", "digest_files", "verify_source"];
 const EXCLUDED_NAME = "draft.swp" as ByteString;
-export const EXCLUDED_CONTENT: Content = new Map([[EXCLUDED_NAME, fileOf(new Uint8Array())]]);
 const RULES: ExclusionRules = {
   files: [],
   overrides: [{ patterns: [EXCLUDED_NAME], directory: "/" as ByteString, outerPath: "" as ByteString }],
@@ -55,7 +54,10 @@ export function startSwitchingSource(source: ChangingSource): (process: Process,
   function switchUntil(remaining: number): void {
     const before = current();
     switchesLeft = remaining;
-    if (current() !== before) change(before, current());
+    if (current() === before) return;
+    const transient = excludes ? withExcludedFiles(current(), remaining) : current();
+    change(before, transient);
+    if (excludes) change(transient, current());
   }
 
   function* withSwitches(routine: StorageRoutine<DiskResult>): StorageRoutine<DiskResult> {
@@ -111,6 +113,13 @@ export function startSwitchingSource(source: ChangingSource): (process: Process,
       },
     },
   });
+}
+
+/** Adds an excluded file to the root, and to a directory that differs from one switch to the next. */
+function withExcludedFiles(content: Content, nth: number): Content {
+  const prefixes = [...content].flatMap(([path, { kind }]) => (kind === "directory" ? [`${path}/`] : []));
+  const paths = ["", prefixes[nth % prefixes.length] ?? ""].map((prefix) => prefix + EXCLUDED_NAME);
+  return new Map([...content, ...paths.map((path) => [path, fileOf(new Uint8Array())] as const)]);
 }
 
 function isTreeOf(tree: IndexBody, content: Content, crypto: Crypto): boolean {

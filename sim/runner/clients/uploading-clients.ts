@@ -14,7 +14,7 @@ import { DB_ROOT } from "../../world/network/addresses.ts";
 import type { Crypto } from "../../world/determinism/cached-crypto.ts";
 import { signRecord } from "./record-commands.ts";
 import { injectCacheFault } from "./cache-faults.ts";
-import { EXCLUDED_CONTENT, startSwitchingSource } from "./changing-source.ts";
+import { startSwitchingSource } from "./changing-source.ts";
 import { installDiskErrorHook } from "../faults/disk-errors.ts";
 import {
   updateTreeInPlace,
@@ -150,10 +150,6 @@ function changingSourceOf(
   const change = (from: Content, to: Content): void => {
     host.disk.setFaultHook(null); // the script's disk faults apply only to the client's own calls
     updateTreeInPlace(host.disk, SOURCE_ROOT, from, to);
-    if (excludes) {
-      updateTreeInPlace(host.disk, SOURCE_ROOT, new Map(), EXCLUDED_CONTENT);
-      updateTreeInPlace(host.disk, SOURCE_ROOT, EXCLUDED_CONTENT, new Map());
-    }
     installDiskErrorHook(cluster, host);
   };
   const trees = { final, other: contentOf(other, files, bytes) };

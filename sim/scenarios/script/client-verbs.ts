@@ -182,7 +182,7 @@ export const CLIENT_VERBS = {
     ),
     flagOption(
       "excludes",
-      "with `other`: each switch also creates and deletes a file that a pattern excludes",
+      "with `other`: each switch also creates and deletes files that a pattern excludes",
     ),
     flagOption("empty as isEmpty", "the source directory is empty, as after a failed build"),
     optionalOption(

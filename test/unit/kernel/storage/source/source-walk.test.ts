@@ -244,14 +244,18 @@ test.each([
   expect(result).toEqual(passes ? ["/", "/.ciruelaignore", "/a", "/b"] : "source_changed");
 });
 
-test("verification fails if a second directory changes while the first is listed again", () => {
+test.each([
+  ["a file that stays", (world) => putPath(world, "/source/a/token", ""), "source_changed"],
+  ["a short-lived file", addAndDelete("/source/a/x.log"), ["/", "/.ciruelaignore", "/a", "/b"]],
+])("verification examines a directory that gets %s while another is listed again", (_, edit, expected) => {
   const world = sourceWith({ ".ciruelaignore": "*.log", a: null, b: null });
   let listings = 0;
   const result = scanWhile(world, (label) => {
     if (label !== "list /source/b") return;
-    addAndDelete(`/source/${++listings === 1 ? "b" : "a"}/token`)(world);
+    if (++listings === 1) addAndDelete("/source/b/token")(world);
+    else if (listings === 2) edit(world);
   });
-  expect(result).toBe("source_changed");
+  expect(result).toEqual(expected);
 });
 
 test("verification examines cached entries too once it has ignored the mtime of a directory", () => {
