@@ -4,11 +4,16 @@ import { setUpSimulator } from "./cli/run-simulator.ts";
 
 const { sim } = setUpSimulator();
 
-test("every pair of operations has the result that the manual describes", async () => {
-  // One worker compiles the simulator once, and the other test files use the remaining CPUs.
-  const { code, out } = await sim("sequences", "--length", "2", "--jobs", "1");
-  expect({ code, out }).toEqual({ code: 0, out: "512 of 512 sequences run, 0 failed\n" });
-}, 1_200_000);
+// The 512 pairs run in four shards, because one run can exceed the timeout on a slow machine that runs other test files too.
+test.each([1, 2, 3, 4])(
+  "every pair of operations in shard %i has the result that the manual describes",
+  { timeout: 1_200_000 },
+  async (shard) => {
+    // One worker compiles the simulator once, and the other test files use the remaining CPUs.
+    const { code, out } = await sim("sequences", "--length", "2", "--shard", `${shard}/4`, "--jobs", "1");
+    expect({ code, out }).toEqual({ code: 0, out: "128 of 128 sequences run, 0 failed\n" });
+  },
+);
 
 test.each([
   ["one server", "1", 16],
