@@ -67,12 +67,18 @@ export function startWatcher(cluster: SimulatedCluster, { client, path, also, fr
         record({ kind: "watch_status", host, path: own, condition });
         out.push({ kind: "trace", mark: "watch_status", fields: { path: own, status } });
       }
+      const before = subscription.latest;
       const change = watcher.takeChange(subscription);
-      if (change === null) return;
-      const { image, signed, source } = change;
-      const version = { image, timestamp: signed };
+      const { latest } = subscription;
+      // A later signature of the delivered image is no change for the application, but the watch never goes back behind it.
+      const taken =
+        change ?? (latest !== before && latest?.image === viewOf(own).version?.image ? latest : null);
+      if (taken === null) return;
+      const version = { image: taken.image, timestamp: taken.signed };
       views.set(own, { status, version });
       record({ kind: "watch_reported", host, path: own, version });
+      if (change === null) return;
+      const { image, source } = change;
       out.push({
         kind: "trace",
         mark: "watch_version",
