@@ -93,6 +93,12 @@ const planted: readonly (readonly [rule: string, path: string, text: string])[] 
     "/** Source: RFC 8949; specification of the wire. */",
   ],
   ["a comment names a page that exists", "test/x.ts", "// as wire.md 4 says"],
+  [
+    "a test does not lower its timeout",
+    "test/x.test.ts",
+    "test(name, { timeout: 120_000 }, async () => {});",
+  ],
+  ["a test does not lower its timeout", "test/x.test.ts", "test(name, () => {\n  run();\n}, 20_000);"],
 ];
 
 test.each(planted)(

@@ -1,9 +1,10 @@
 /**
  * Checks the conventions that the compiler and the linter cannot: import rules, the purity of the kernel, ownership of
- * server state, references in comments, and separate subnets for tests.
+ * server state, references in comments, and the subnets and timeouts of tests.
  *
  * The checks are functions of a list of source files, so that the test can show that each one detects a violation.
  */
+import { TEST_TIMEOUT_MS } from "../support/time-limits.ts";
 import { mayImportFile, mayImportPackage, reportsToOutside } from "./layers.ts";
 
 export type Source = { readonly path: string; readonly text: string };
@@ -31,6 +32,7 @@ export function violations(tree: readonly Source[], pages: readonly string[] = [
     ...findBrokenCitations(tree, pages),
     ...findCycles(tree),
     ...findSharedSubnets(tree),
+    ...tree.flatMap(findShortTimeouts),
   ];
 }
 
@@ -159,6 +161,17 @@ function findSharedSubnets(tree: readonly Source[]): readonly Violation[] {
     }
   }
   return out;
+}
+
+/** Matches the timeout of a test, in the options before its function or as the argument after it. */
+const OWN_TIMEOUT = /\{\s*timeout: ([\d_]+),?\s*\},\s*(?:async )?\(|^ {0,2}\},\s+([\d_]+),?\s*\);/gm;
+
+/** Finds tests that lower their timeout, which a slow machine then reaches without any fault in the code. */
+function findShortTimeouts({ path, text }: Source): readonly Violation[] {
+  if (!path.endsWith(".test.ts")) return [];
+  return Array.from(codeOf(text).matchAll(OWN_TIMEOUT), ([, before, after]) => before ?? after ?? "")
+    .filter((timeout) => Number(timeout.replaceAll("_", "")) < TEST_TIMEOUT_MS)
+    .map((what) => ({ path, rule: "a test does not lower its timeout", what }));
 }
 
 /** Finds import cycles, and reports each one once. */

@@ -84,4 +84,4 @@ test("a power cut is refused anywhere but at the mount point of the test's own d
   expect(readFileSync("test/system/rig/cut.py", "utf8")).toContain(
     "ioctl(open_loop_mount(mount_point, image),",
   );
-}, 30_000);
+});

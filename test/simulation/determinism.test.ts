@@ -51,9 +51,7 @@ async function digest(environment: Readonly<Record<string, string>>): Promise<st
   }
 }
 
-test("the digest of a run does not depend on the time zone, the locale or the JIT compiler", {
-  timeout: 180_000,
-}, async () => {
+test("the digest of a run does not depend on the time zone, the locale or the JIT compiler", async () => {
   const baseline = await digest({});
   expect(baseline).toMatch(/^[0-9a-f]{32}$/);
   expect(await digest({ TZ: "Asia/Kathmandu", LANG: "tr_TR.UTF-8", LC_ALL: "tr_TR.UTF-8" })).toBe(baseline);
@@ -84,7 +82,7 @@ const BUGS = {
   },
 } as const;
 
-describe("detection of nondeterminism", { timeout: 240_000 }, () => {
+describe("detection of nondeterminism", () => {
   aroundAll((tests) => withWarmWorkers(Object.values(BUGS), tests));
   const runWithBug = (bug: SourceChange): Promise<RunReport> =>
     runTask({ mutant: [bug] }, { of: { script: SCRIPT }, twice: true });

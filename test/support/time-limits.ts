@@ -2,7 +2,10 @@
 
 /** The limit of one wait. It is below the servers' one-minute timers, so that those cannot hide a lost wake-up. */
 export const WAIT_TIMEOUT_MS = 55_000;
+/** The limit of one test. A test may raise it, but the convention checker rejects a lower one. */
 export const TEST_TIMEOUT_MS = 300_000;
+/** The limit of a wait for CPU-bound work, which no timer can hide. It leaves the test time to stop its processes. */
+export const WORK_TIMEOUT_MS = TEST_TIMEOUT_MS - WAIT_TIMEOUT_MS;
 
 /** The deadline of a command that is meant to reach it. The test waits this long, and runs the command only once. */
 export const EXPIRING_DEADLINE_MS = 15_000;

@@ -32,7 +32,7 @@ test("the SBOM lists every bundled package at the version in the lock file", asy
     name: "node",
     version: "22.1.0",
   });
-}, 120_000);
+});
 
 test("no documentation page or manifest contains a placeholder email address", () => {
   const paths = ["package.json", "README.md", "SECURITY.md", ...listManualFiles(), "packaging", "adapters"];

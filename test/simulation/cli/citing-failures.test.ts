@@ -12,6 +12,7 @@ import { startProgress } from "../../../sim/cli/output/progress.ts";
 import { formatProvenance, parseProvenance } from "../../../sim/scenarios/script/provenance.ts";
 import { checkedPid } from "../../support/rig/process-ids.ts";
 import { runSimulatorInProcess as sim } from "./run-simulator.ts";
+import { WORK_TIMEOUT_MS } from "../../support/time-limits.ts";
 
 const directory = mkdtempSync(join(tmpdir(), "ciruela-cite-"));
 afterAll(() => rmSync(directory, { recursive: true }));
@@ -67,7 +68,8 @@ test.each([
   child.stdout.on("data", (bytes) => (out += bytes));
   child.stderr.on("data", (bytes) => (err += bytes));
   try {
-    await expect.poll(() => err).toMatch(/^seed \d+: /m);
+    // The hunt first builds two bundles, which takes a minute on a slow machine beside other tests.
+    await expect.poll(() => err, { timeout: WORK_TIMEOUT_MS }).toMatch(/^seed \d+: /m);
   } finally {
     if (isGroup) process.kill(-checkedPid(child.pid), signal);
     else child.kill(signal);

@@ -32,16 +32,14 @@ test("--trace prints every event of an unfinished run to a slow reader, and stop
   expect({ status: child.exitCode, errors }).toEqual({ status: 141, errors: "" });
 });
 
-test("the simulator exits with status 141 and no stack trace when its stdout pipe is closed", {
-  timeout: 120_000,
-}, async () => {
+test("the simulator exits with status 141 and no stack trace when its stdout pipe is closed", async () => {
   const child = spawn(process.execPath, [...BUNDLE_V8_FLAGS, fileURLToPath(program), "verbs"]);
   child.stdout.destroy();
   const [errors] = await Promise.all([text(child.stderr), once(child, "exit")]);
   expect({ status: child.exitCode, errors }).toEqual({ status: 141, errors: "" });
 });
 
-test("the simulator waits for a bundle build in progress before it exits", { timeout: 120_000 }, async () => {
+test("the simulator waits for a bundle build in progress before it exits", async () => {
   const events: string[] = [];
   const building = bundleToText(
     new URL("../../../sim/cli/output/failure-code.ts", import.meta.url),

@@ -54,7 +54,7 @@ test.each([
   });
 });
 
-test("`mutants` runs the recorded script or test of each bug", { timeout: 120_000 }, async () => {
+test("`mutants` runs the recorded script or test of each bug", async () => {
   const { code, out } = await runSimulatorInProcess("mutants", "reported_early", "B16-mask-before-write");
   expect(out).toMatch(/^reported_early: script, false_success\n[^]*\nB16 .* killed\n/);
   expect(out).toMatch(/\nAll 2 planted bugs were detected.\n$/);
@@ -68,9 +68,7 @@ test("`mutants --seeds` reports the first seed that finds a bug, and exits with 
   expect(code).toBe(1);
 });
 
-test("hunt --keep-going runs every seed after a failure and exits with status 1", {
-  timeout: 120_000,
-}, async () => {
+test("hunt --keep-going runs every seed after a failure and exits with status 1", async () => {
   const mutantArgs = ["--mutant", "reported_early", "--jobs", "1"];
   const { code, out, err } = await runSimulatorInProcess(
     "hunt",
@@ -86,9 +84,7 @@ test("hunt --keep-going runs every seed after a failure and exits with status 1"
   expect(err).toMatch(/^seed \d: false_success: /m);
 });
 
-test("the simulator's `why` command explains a failing seed, and the results of sharded runs can be merged", {
-  timeout: 120_000,
-}, async () => {
+test("the simulator's `why` command explains a failing seed, and the results of sharded runs can be merged", async () => {
   const why = await runSimulatorInProcess(
     "why",
     "--seed",
@@ -194,9 +190,7 @@ test("the demo finds, reduces and explains a mutant's failure, then suggests the
   expect(out).not.toMatch(/confirmed #\d+/);
 });
 
-test("replays a mutant's counterexample from a file and from standard input", {
-  timeout: 120_000,
-}, async () => {
+test("replays a mutant's counterexample from a file and from standard input", async () => {
   const mutantArgs = ["--mutant", "reported_early"];
   const found = await runSimulatorInProcess("property", ...mutantArgs);
   expect(found.code).toBe(1);

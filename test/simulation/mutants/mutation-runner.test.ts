@@ -41,9 +41,7 @@ test("titlePattern matches a test title with any text in place of its placeholde
   for (const title of ["of a (b) it is $1x5?", "of a (b) it is $1.5? no"]) expect(title).not.toMatch(pattern);
 });
 
-test("the mutation runner gives distinct verdicts for a killed mutant, a survivor, a missing test and a test that already fails", {
-  timeout: 120_000,
-}, async () => {
+test("the mutation runner gives distinct verdicts for a killed mutant, a survivor, a missing test and a test that already fails", async () => {
   const directory = await makeDirectory();
   try {
     const verdicts: (readonly [string, string])[] = [];
@@ -69,7 +67,6 @@ test.each([
   ["DIED", `(process.kill(process.ppid, "SIGKILL"), a + b)`, undefined],
 ])(
   "the mutation runner reports %s, and does not count the mutant as killed, when the test does not finish normally",
-  { timeout: 120_000 },
   async (expected, after, ms) => {
     const directory = await makeDirectory();
     try {
@@ -83,9 +80,7 @@ test.each([
   },
 );
 
-test("aborting the mutation runner leaves no process running, even one in an infinite loop", {
-  timeout: 120_000,
-}, async () => {
+test("aborting the mutation runner leaves no process running, even one in an infinite loop", async () => {
   const directory = await makeDirectory();
   try {
     const stopping = new AbortController();

@@ -54,9 +54,7 @@ describe("a correct toy protocol", () => {
     );
   });
 
-  test("a correct toy protocol violates no invariant in generated scenarios, and each seed gives a reproducible run digest", {
-    timeout: 240_000,
-  }, () => {
+  test("a correct toy protocol violates no invariant in generated scenarios, and each seed gives a reproducible run digest", () => {
     const digests = new Set<string>();
     for (let seed = 4; seed < 16; seed++) {
       const script = planScript(seed);

@@ -26,7 +26,6 @@ at 7s start ${host}
 
 test.each(["kept", "weak"])(
   "the cluster converges when a server crashes with disk=%s at any point during a rollback",
-  { timeout: 120_000 },
   async (disk) => {
     const crypto = createCrypto(await createFastCrypto());
     let interrupted = 0;

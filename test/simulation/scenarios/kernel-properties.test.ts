@@ -83,9 +83,7 @@ describe("kernel invariants", () => {
     );
   });
 
-  test("the scenarios of seeds 1 to 12 violate no invariant, and give the same run digest when unordered collections are shuffled", {
-    timeout: 240_000,
-  }, () => {
+  test("the scenarios of seeds 1 to 12 violate no invariant, and give the same run digest when unordered collections are shuffled", () => {
     // Twelve consecutive seeds cover every kind of generated scenario.
     for (let seed = 1; seed <= 12; seed++) {
       const script = generateScript(seed);

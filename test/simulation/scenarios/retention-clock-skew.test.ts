@@ -30,9 +30,7 @@ const images: readonly Image[] = Array.from({ length: IMAGES }, (_, at) => {
   return { name: `v${String(at).padStart(4, "0")}`, age, listed: at % 8 === 3 };
 });
 
-test("servers with a minute of clock skew retain the same images, including every image on the keep list", {
-  timeout: 240_000,
-}, () => {
+test("servers with a minute of clock skew retain the same images, including every image on the keep list", () => {
   const listed = images.filter((each) => each.listed);
   const list = listed.map(({ name }) => `/site/${name}`).join(",");
   const lines = [

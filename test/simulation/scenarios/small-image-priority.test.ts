@@ -14,9 +14,6 @@ at 2500ms upload c2 /site/small #6 files=3 bytes=60000 to n1
 // The client's link has no limit, so the entry server may complete the large image at any time.
 test.each([1, 2, 3, 4])(
   "a small image reaches all servers before an earlier large one has replicated to any (seed %i)",
-  {
-    timeout: 120_000,
-  },
   async (seed) => {
     const parsed = parseScript(`seed ${seed}\n${SCRIPT}`);
     if (!parsed.ok) throw new Error(parsed.what);

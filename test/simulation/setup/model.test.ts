@@ -9,6 +9,7 @@ import { runScenario } from "./commands.ts";
 import { anyScenario } from "./generator.ts";
 import { explain, shrink } from "./shrink.ts";
 import { checkProperty } from "../../../sim/scenarios/fast-check/run-arbitraries.ts";
+import { TEST_TIMEOUT_MS } from "../../support/time-limits.ts";
 
 const { SETUP_RUNS, SETUP_SEED } = process.env;
 const RUNS = Number(SETUP_RUNS ?? 200);
@@ -33,7 +34,7 @@ const SITUATIONS = [
 ];
 
 test(`setup keeps its guarantees in ${RUNS} scenarios of seed ${SEED}`, {
-  timeout: RUNS * TIMEOUT_PER_RUN_MS,
+  timeout: TEST_TIMEOUT_MS + RUNS * TIMEOUT_PER_RUN_MS,
 }, async () => {
   const counts = new Map<string, number>();
   const property = fc.property(anyScenario, (scenario) => runScenario(scenario, counts));

@@ -226,7 +226,11 @@ async function runScriptOnSite(
     const [program, ...args] =
       language === "js" ? [process.execPath, "--input-type=module", "-e"] : ["python3", "-c"];
     const env = { ...process.env, PYTHONPATH: "readers", PYTHONDONTWRITEBYTECODE: "1" };
-    return spawnSync(program ?? "", [...args, text(site)], { encoding: "utf8", env, timeout: 30_000 });
+    return spawnSync(program ?? "", [...args, text(site)], {
+      encoding: "utf8",
+      env,
+      timeout: WAIT_TIMEOUT_MS,
+    });
   } finally {
     world.end();
   }
@@ -265,6 +269,7 @@ function watcherScript(callback: string): (site: string) => string {
   return (site) => `
 import { readFileSync } from "node:fs";
 import { watchVersions } from "ciruela/reader";
+import { WAIT_TIMEOUT_MS } from "../../support/time-limits.ts";
 const site = ${JSON.stringify(site)};
 let prices;
 const load = ({ path }) => (prices = JSON.parse(readFileSync(path + "/prices.json", "utf8")));

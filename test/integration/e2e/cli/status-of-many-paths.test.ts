@@ -28,7 +28,7 @@ test("does not report a path as absent while its files have no state file", asyn
   for (const suffix of ["state", "floor"]) rmSync(`${rig.dbOf(1)}/signatures/site/p0.${suffix}`);
   await rig.start(1);
   await expect
-    .poll(async () => parseJsonRows(await status("-d", "/site/p0", "--json")), { timeout: 30_000 })
+    .poll(async () => parseJsonRows(await status("-d", "/site/p0", "--json")))
     .toContainEqual(expect.objectContaining({ type: "server", state: "unknown" }));
   expect((await status("--plain")).stderr).toMatch(/^warning: .*state of \/site\/p0: /m);
 });

@@ -99,4 +99,4 @@ test("each command in the tutorial prints the documented output", async () => {
     await checkStep(step, run);
     await waitForServers(localise(step.command));
   }
-}, 300_000);
+});

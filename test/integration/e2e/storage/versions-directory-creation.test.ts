@@ -15,6 +15,7 @@ import { expect, onTestFinished, test } from "vitest";
 import { build } from "../../../support/ensure-built.ts";
 import { until } from "../../../support/rig/child-processes.ts";
 import { ClusterRig, writeFileTree } from "../../../support/rig/cluster-rig.ts";
+import { WAIT_TIMEOUT_MS } from "../../../support/time-limits.ts";
 
 const isRoot = process.geteuid?.() === 0;
 
@@ -27,7 +28,7 @@ async function createRig() {
     writeFileSync(`${rig.configOf(1)}/server.yaml`, `directories: {${key}: {versions-directory: ${path}}}`);
   const run = (wrapper: readonly string[], ...more: readonly string[]) => {
     const [program = "", ...args] = [...wrapper, ...rig.commandOf(1), ...more];
-    return spawnSync(program, args, { encoding: "utf8", timeout: 60_000 });
+    return spawnSync(program, args, { encoding: "utf8", timeout: WAIT_TIMEOUT_MS });
   };
   return { rig, setVersions, run };
 }

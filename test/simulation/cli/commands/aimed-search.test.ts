@@ -40,4 +40,4 @@ test("lists the changed lines that never ran, and varies only the script that re
   const file = search.variations.argumentsOf(3).replace("--script ", "");
   onTestFinished(() => rmSync(dirname(file), { recursive: true }));
   expect(readFileSync(file, "utf8")).toContain(variations[3]);
-}, 120_000);
+});

@@ -143,7 +143,7 @@ test.each(VARIED_SCENARIOS)(
 );
 
 // Passing any `fault`, even a no-op, turns off the second power cut during recovery.
-test("an update that reuses a spare tree survives a power cut at every point", { timeout: 120_000 }, () => {
+test("an update that reuses a spare tree survives a power cut at every point", () => {
   const { points, covered, wrong } = sweepScenario(findScenario("made of a spare"), "ordered", {
     fault: (disk) => disk,
   });
@@ -151,9 +151,7 @@ test("an update that reuses a spare tree survives a power cut at every point", {
   expect(covered).toBe(points);
 });
 
-test("the crash-point sweep detects every injected storage bug that omits a sync or reorders two steps", {
-  timeout: 240_000,
-}, () => {
+test("the crash-point sweep detects every injected storage bug that omits a sync or reorders two steps", () => {
   const scenarios = SWEEP_SCENARIOS.filter(
     ({ name, isLarge }) => isLarge !== true || VARIED_SCENARIOS.includes(name),
   );

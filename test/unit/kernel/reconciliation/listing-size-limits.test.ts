@@ -64,7 +64,6 @@ test.each([
     if (decoded.ok && decoded.message.kind === "response" && "listing" in decoded.message.response)
       expect(decoded.message.response.listing.length).toBe(listing.length);
   },
-  60_000,
 );
 
 test("copies decoded signatures so that they do not retain the frame's Buffer", () => {

@@ -13,6 +13,7 @@ import {
 import { buildHelpModel } from "../../../../../adapters/cli/args/help-model.ts";
 import { build } from "../../../../support/ensure-built.ts";
 import { CLIENT_PROGRAM } from "../../../../support/rig/server-config.ts";
+import { WAIT_TIMEOUT_MS } from "../../../../support/time-limits.ts";
 
 const describeClient = await loadAllCommands();
 
@@ -70,7 +71,7 @@ function runForLines(program: string, args: readonly string[]): readonly string[
     cwd: join(directory, "work"),
     encoding: "utf8",
     env: { PATH: process.env["PATH"], HOME: directory, TERM: "dumb", CIRUELA_NAME_FOR_TEST: "x" },
-    timeout: 20_000,
+    timeout: WAIT_TIMEOUT_MS,
   });
   expect({ status, stderr }).toEqual({ status: 0, stderr: "" });
   return stdout.split("\n").filter((line) => line !== "");

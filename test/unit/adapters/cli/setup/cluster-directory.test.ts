@@ -423,7 +423,7 @@ test("a setup that is killed after any step completes when it is repeated, and n
       clusterKeys(2).toReversed().join(" "),
     ]);
   }
-}, 300_000);
+});
 
 describe("server code", () => {
   const WARNING = /^warning: \/site\/current gets PHP code \("index.php"\).*versions-directory/m;

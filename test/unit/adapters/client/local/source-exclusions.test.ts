@@ -227,7 +227,6 @@ test.skipIf(!hasGit)(
       }
     }
   },
-  300_000,
 );
 
 test.each([scanned, patched])(

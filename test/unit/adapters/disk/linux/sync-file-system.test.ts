@@ -16,9 +16,7 @@ test.each([
   expect(syncfsReportsErrors(version)).toBe(reportsErrors);
 });
 
-test("a commit falls back to per-file syncs when syncfs is unsupported, and loses no file in a power cut", {
-  timeout: 60_000,
-}, () => {
+test("a commit falls back to per-file syncs when syncfs is unsupported, and loses no file in a power cut", () => {
   const scenario = SWEEP_SCENARIOS.find(({ name }) => name === "synced at once");
   if (scenario === undefined) throw new Error("no such story");
   const calls: FsCall["call"][] = [];

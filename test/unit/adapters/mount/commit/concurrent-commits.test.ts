@@ -255,5 +255,4 @@ test.each<[NonNullable<CommitMutant>, number]>([
     );
     expect(found.failed).toBe(true);
   },
-  60_000,
 );

@@ -355,7 +355,7 @@ test("reveals nothing to malformed or incomplete TLS handshakes, and keeps servi
   await until(() => peer.events.length === 1);
   expect(peer.events).toEqual(["open 7 dialled cluster"]);
   await until(() => incomplete.every(({ closed }) => closed)); // incomplete handshakes time out
-}, 20_000);
+});
 
 /** Captures the ClientHello of a real TLS client. */
 async function captureClientHello(): Promise<Buffer> {

@@ -83,7 +83,7 @@ test("a server at its connection limit closes a connection that its client has m
   }
   client.links.markIdle(3);
   let next = 3;
-  await expect.poll(() => dial((next += 2)), { timeout: 10_000 }).toBe(true);
+  await expect.poll(() => dial((next += 2))).toBe(true);
   await until(() => server.events.some((each) => each.startsWith("closed")));
   expect(server.events.filter((each) => each.startsWith("closed"))).toEqual(["closed 4 broken"]);
 });
@@ -203,7 +203,7 @@ test("an idle WebSocket connection is not pinged, and times out as usual after i
   side.links.send(2 as ConnId, new Uint8Array(1));
   await until(() => side.events.includes("closed 2 silent"));
   expect(pings.get(other.client)).toBeLessThan(9);
-}, 30_000);
+});
 
 test("reports a dial to a closed port as refused", async () => {
   const one = await openEndpoint("127.0.0.1");

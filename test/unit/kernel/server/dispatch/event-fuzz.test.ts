@@ -481,4 +481,4 @@ test("never throws on random events, and frees all connection state after peers 
     { numRuns: RUNS, examples: REGRESSION_SEEDS.map((seed) => [seed]) },
   );
   expect(effects).toBeGreaterThan(RUNS * 100); // Guards against a vacuous run.
-}, 60_000);
+});
