@@ -44,7 +44,12 @@ import {
   parsePatchChange,
   parseChangesFile,
 } from "../workflows/patch/patch-changes.ts";
-import { expandPatch, type ExpandedPatch, stagePatchFiles } from "../workflows/patch/patch-staging.ts";
+import {
+  exclusionHint,
+  expandPatch,
+  type ExpandedPatch,
+  stagePatchFiles,
+} from "../workflows/patch/patch-staging.ts";
 import {
   suspiciousNameHint,
   findSuspiciousSource,
@@ -204,7 +209,8 @@ async function stageLocalFiles(
   if (staged.value !== null) {
     // A local file changed while it was being copied.
     const message = await awaitRescan(staged.value, run.scans++, reporter);
-    if (message !== null) return errorResult("source_changed", message);
+    if (message !== null)
+      return errorResult("source_changed", message + exclusionHint(expanded, staged.value));
     const rescanned = await expandPatch(run.changes, expanded, run.filterTree);
     if (!rescanned.ok) return rescanned;
     run.expanded = rescanned.value;

@@ -5,6 +5,9 @@
  * The files may be anywhere and may be reached through symbolic links, so the kernel's scan of a single root does not
  * cover them. The rules are those of `kernel/storage/source/verify-source.ts`: stat each entry before reading it, and check
  * all entries again after the last copy.
+ *
+ * Excluded entries change the mtime of their directory, but so does a file that keeps moving between directories. Such a
+ * directory therefore passes only with proof that all entries matched their copies at one moment (`findChangedEntry`).
  */
 import * as fs from "node:fs";
 import { pipeline } from "node:stream/promises";
@@ -29,12 +32,23 @@ export type LocalEntry = {
    * `kernel/storage/source/stat-fingerprints.ts`).
    */
   readonly isRacy: boolean;
-  /** For a directory, the names of its entries in byte order. */
+  /** For a directory, the names of its included entries in byte order. */
   readonly names: readonly Buffer[];
+  /** Set for a directory in which exclusion patterns apply. */
+  readonly isExcluded?: ((name: Buffer) => boolean) | null;
 };
+
+/** An entry, with its staged copy if it is a file or a link that the patch uses. */
+export type CopiedEntry = { readonly entry: LocalEntry; readonly copy?: fs.PathLike | undefined };
+
+/** An entry that has changed, or, if `error` is set, that could not be examined. */
+export type FailedCheck = { readonly file: Buffer; readonly error?: unknown };
 
 const COMPARE_BYTES = 1024 * 1024;
 const EXECUTABLE_BIT = 0o100;
+const CHECK_ROUNDS_MAX = 12;
+/** The pause between two rounds of checks, in which the timestamps of a local file system settle. */
+const CHECK_PAUSE_MS = 40;
 
 export function observeLocalEntry(file: Buffer, isNamed: boolean): LocalEntry {
   const nowMs = Date.now();
@@ -63,34 +77,82 @@ export function isMissingEntryError(error: unknown): boolean {
  * one.
  */
 export function hasLocalEntryChanged(entry: LocalEntry, copy?: fs.PathLike): boolean {
+  return observeAgain(entry, copy) === null;
+}
+
+/**
+ * Returns the first entry that has changed since it was observed, or null.
+ *
+ * One round of checks is enough unless a directory has passed with a new mtime. The rounds then continue until at most one
+ * entry is unsettled during two consecutive rounds. All others were constant while the first of those rounds examined that
+ * entry, so the copies are the state of that moment.
+ */
+export async function findChangedEntry(copied: readonly CopiedEntry[]): Promise<FailedCheck | null> {
+  const latest = new Map<LocalEntry, LocalEntry>();
+  let suspect: LocalEntry | null = null;
+  for (let round = 1, previous: readonly LocalEntry[] = []; ; round++) {
+    const unsettled: LocalEntry[] = [];
+    for (const { entry, copy } of copied) {
+      const before = latest.get(entry) ?? entry;
+      try {
+        const now = observeAgain(before, copy);
+        if (now === null) return { file: entry.file };
+        if (now.stats.mtimeMs !== before.stats.mtimeMs) suspect = entry;
+        if (!isTouched(before, now) && !before.isRacy) continue;
+        latest.set(entry, now);
+        unsettled.push(entry);
+      } catch (error) {
+        return { file: entry.file, error };
+      }
+    }
+    if (suspect === null || (round > 1 && new Set([...previous, ...unsettled]).size <= 1)) return null;
+    if (round === CHECK_ROUNDS_MAX) return { file: suspect.file };
+    if (unsettled.length > 1) await setTimeout(CHECK_PAUSE_MS);
+    previous = unsettled;
+  }
+}
+
+function isTouched({ stats: before }: LocalEntry, { stats: now }: LocalEntry): boolean {
+  return now.mtimeMs !== before.mtimeMs || now.ctimeMs !== before.ctimeMs;
+}
+
+/** Returns the entry with its current timestamps, or null if it has changed. */
+function observeAgain(entry: LocalEntry, copy?: fs.PathLike): LocalEntry | null {
   try {
-    return !isUnchanged(entry, copy);
+    const nowMs = Date.now();
+    const stats = entry.isNamed ? fs.statSync(entry.file) : fs.lstatSync(entry.file);
+    if (!isSameInode(entry.stats, stats)) return null;
+    const isUnmodified = stats.mtimeMs === entry.stats.mtimeMs && stats.size === entry.stats.size;
+    if (isUnmodified && stats.ctimeMs === entry.stats.ctimeMs && !entry.isRacy) return entry;
+    const now = { ...entry, stats, isRacy: settledAtMs(stats.ctimeMs) > nowMs };
+    if (!stats.isDirectory())
+      return isUnmodified && (copy === undefined || matchesCopy(now, copy)) ? now : null;
+    if (!hasSameNames(entry)) return null;
+    // Some FUSE file systems report the current time as the mtime of every directory.
+    if (!isUnmodified && !LOCAL_FILE_SYSTEM_TYPES.has(fs.statfsSync(entry.file).type)) return entry;
+    return isUnmodified || entry.isExcluded != null ? now : null;
   } catch (error) {
-    if (isMissingEntryError(error)) return true;
+    if (isMissingEntryError(error)) return null;
     throw error;
   }
 }
 
-function isUnchanged(
-  { file, isNamed, stats: before, isRacy, names }: LocalEntry,
-  copy?: fs.PathLike,
-): boolean {
-  const now = isNamed ? fs.statSync(file) : fs.lstatSync(file);
+function isSameInode(before: fs.Stats, now: fs.Stats): boolean {
   const modeBits = fs.constants.S_IFMT | EXECUTABLE_BIT;
-  if (now.dev !== before.dev || now.ino !== before.ino || (now.mode & modeBits) !== (before.mode & modeBits))
-    return false;
-  const isUnmodified = now.mtimeMs === before.mtimeMs && now.size === before.size;
-  if (isUnmodified && now.ctimeMs === before.ctimeMs && !isRacy) return true;
-  if (now.isDirectory()) {
-    // Some FUSE file systems report the current time as the mtime of every directory.
-    if (!isUnmodified && LOCAL_FILE_SYSTEM_TYPES.has(fs.statfsSync(file).type)) return false;
-    const listed = namesIn(file);
-    return listed.length === names.length && names.every((name, at) => listed[at]?.equals(name));
-  }
-  if (!isUnmodified || copy === undefined) return isUnmodified;
-  if (now.isSymbolicLink()) return fs.readlinkSync(file, "buffer").equals(fs.readlinkSync(copy, "buffer"));
+  return (
+    now.dev === before.dev && now.ino === before.ino && (now.mode & modeBits) === (before.mode & modeBits)
+  );
+}
+
+function hasSameNames({ file, names, isExcluded }: LocalEntry): boolean {
+  const listed = namesIn(file).filter((name) => isExcluded?.(name) !== true);
+  return listed.length === names.length && names.every((name, at) => listed[at]?.equals(name));
+}
+
+function matchesCopy({ file, stats }: LocalEntry, copy: fs.PathLike): boolean {
+  if (stats.isSymbolicLink()) return fs.readlinkSync(file, "buffer").equals(fs.readlinkSync(copy, "buffer"));
   // Files in /proc and /sys report a wrong size and may differ on every read, so their contents are not compared.
-  const isGenerated = now.blocks === 0 && fs.statSync(copy).size !== now.size;
+  const isGenerated = stats.blocks === 0 && fs.statSync(copy).size !== stats.size;
   return isGenerated || hasEqualContent(file, copy);
 }
 

@@ -14,7 +14,7 @@ import { IgnoreFileError, type TreeFilter, type TreeFilterFactory } from "./tree
 import {
   awaitSettling,
   copyContent,
-  hasLocalEntryChanged,
+  findChangedEntry,
   isMissingEntryError,
   type LocalEntry,
   observeLocalEntry,
@@ -159,9 +159,10 @@ function expandEntry(
   const isReportedPrivate = !suppressPrivateWarning && isPrivateEntry(stats);
   if (isReportedPrivate) closed.push(textOfPath(byteString(file)));
   if (stats.isDirectory()) {
-    entries.set(edits.length, entry);
+    const included = { ...entry, ...filter?.screen(file, entry.names) };
+    entries.set(edits.length, included);
     edits.push({ kind: "make_directory", path });
-    for (const name of filter?.includedNames(file, entry.names) ?? entry.names) {
+    for (const name of included.names) {
       const inner = Buffer.concat([file, SLASH, name]);
       try {
         expandEntry(
@@ -206,12 +207,12 @@ export async function stagePatchFiles(
     } catch (error) {
       if (error instanceof UnstageablePath) return errorResult("local_disk", error.message);
       if (isWriteError(error)) return errorResult("local_disk", formatTemporaryFileError(error));
-      const changed = findChangedEntry(entries, new Map());
+      const changed = await checkEntries(entries, new Map());
       return changed.ok && changed.value !== null ? changed : copyError(local.file, error);
     }
   }
   await awaitSettling(attempt);
-  return findChangedEntry(entries, copies);
+  return checkEntries(entries, copies);
 }
 
 async function copyLocal(local: LocalSource, target: PathLike, executable: boolean): Promise<void> {
@@ -221,18 +222,21 @@ async function copyLocal(local: LocalSource, target: PathLike, executable: boole
   setExecutable(target, executable);
 }
 
-function findChangedEntry(
+async function checkEntries(
   entries: ExpandedPatch["entries"],
   copies: ReadonlyMap<number, PathLike>,
-): Result<Buffer | null, "source"> {
-  for (const [edit, entry] of entries) {
-    try {
-      if (hasLocalEntryChanged(entry, copies.get(edit))) return okResult(entry.file);
-    } catch (error) {
-      return copyError(entry.file, error);
-    }
-  }
-  return okResult(null);
+): Promise<Result<Buffer | null, "source">> {
+  const failed = await findChangedEntry(
+    [...entries].map(([edit, entry]) => ({ entry, copy: copies.get(edit) })),
+  );
+  return failed?.error === undefined ? okResult(failed?.file ?? null) : copyError(failed.file, failed.error);
+}
+
+/** Returns an addition to the error for an entry that keeps changing, if excluded files can be the cause. */
+export function exclusionHint({ entries }: ExpandedPatch, changed: Buffer): string {
+  return [...entries.values()].some(({ file, isExcluded }) => isExcluded != null && file.equals(changed))
+    ? "; excluded files also count if they keep appearing in several directories, so exclude those directories or pause their writers"
+    : "";
 }
 
 function copyError(file: Buffer, error: unknown): Result<never, "source"> {

@@ -2,11 +2,15 @@
  * Applies exclusions to the directories of `ciruela patch --put`, which the client walks itself rather than through the
  * kernel's scan. The rules and the warnings are those of `sync`, and the guards decide which of them apply.
  */
-import { lstatSync, readlinkSync } from "node:fs";
+import { lstatSync, readlinkSync, type Stats } from "node:fs";
 import { join } from "node:path";
 import { screeningOf } from "../../../../kernel/client/update/change-guards.ts";
 import { type ByteString, byteString } from "../../../../kernel/core/base/text.ts";
-import { createExclusions, IGNORE_FILE_NAME } from "../../../../kernel/storage/source/exclusions.ts";
+import {
+  createExclusions,
+  IGNORE_FILE_NAME,
+  type NameFilter,
+} from "../../../../kernel/storage/source/exclusions.ts";
 import type { TreeEntry } from "../../../../kernel/storage/source/link-resolution.ts";
 import { imageLinkTarget } from "../../../disk/portable/local-paths.ts";
 import type { Reporter } from "../../../client/report/reporter.ts";
@@ -22,12 +26,16 @@ import {
 } from "../../../client/local/source-exclusions.ts";
 import type { ListedEntry } from "../../../client/local/source-listing.ts";
 import { tryOr } from "../../../process/io/os-error.ts";
+import type { LocalEntry } from "./local-snapshot.ts";
 
 export class IgnoreFileError extends Error {}
 
 export type TreeFilter = {
-  /** Returns the names in a directory that are not excluded. Call it for a directory before its subdirectories. */
-  includedNames(directory: Buffer, names: readonly Buffer[]): readonly Buffer[];
+  /**
+   * Returns the names in a directory that are not excluded, and the test for names that appear later. Call it for a
+   * directory before its subdirectories.
+   */
+  screen(directory: Buffer, names: readonly Buffer[]): Pick<LocalEntry, "names" | "isExcluded">;
   /** Prints the warnings and, in a dry run, the excluded entries. */
   finish(): void;
 };
@@ -54,7 +62,7 @@ export function createTreeFilters(options: ExclusionOptions, reporter: Reporter)
     const links: ByteString[] = [];
     const tree = new Map<string, TreeEntry>();
     return {
-      includedNames(directory, names) {
+      screen(directory, names) {
         const prefix = `${byteString(directory.subarray(root.length))}/` as ByteString;
         if (names.some((name) => byteString(name) === IGNORE_FILE_NAME)) {
           const patterns = readIgnoreFile(join(directory.toString(), IGNORE_FILE_NAME));
@@ -66,13 +74,14 @@ export function createTreeFilters(options: ExclusionOptions, reporter: Reporter)
             );
           exclusions.addFile(prefix, patterns.value);
         }
-        const filter = exclusions.filterIn(prefix);
-        return names.filter((bytes) => {
-          const file = Buffer.concat([directory, SLASH, bytes]);
+        const filter = omitsExcluded ? exclusions.filterIn(prefix) : null;
+        const fileOf = (name: Buffer): Buffer => Buffer.concat([directory, SLASH, name]);
+        const included = names.filter((bytes) => {
+          const file = fileOf(bytes);
           const stats = lstatSync(file, { throwIfNoEntry: false });
           const [name, isDirectory] = [byteString(bytes), stats?.isDirectory() === true];
           const path = (prefix + name) as ByteString;
-          if (omitsExcluded && filter?.(name, isDirectory) === "excluded") {
+          if (filter !== null && excludes(filter, bytes, stats)) {
             excluded.push(isDirectory ? (`${path}/` as ByteString) : path);
             return false;
           }
@@ -86,6 +95,11 @@ export function createTreeFilters(options: ExclusionOptions, reporter: Reporter)
           }
           return true;
         });
+        return {
+          names: included,
+          isExcluded:
+            filter && ((name) => excludes(filter, name, lstatSync(fileOf(name), { throwIfNoEntry: false }))),
+        };
       },
       finish() {
         const hasFiles = suspects.some(({ size }) => size !== null);
@@ -103,6 +117,12 @@ export function createTreeFilters(options: ExclusionOptions, reporter: Reporter)
       },
     };
   };
+}
+
+/** An entry that has vanished has no type, so it counts as excluded if either type would be. */
+function excludes(filter: NameFilter, name: Buffer, stats: Stats | undefined): boolean {
+  const types = stats === undefined ? [false, true] : [stats.isDirectory()];
+  return types.some((isDirectory) => filter(byteString(name), isDirectory) === "excluded");
 }
 
 function readTarget(link: Buffer): string {

@@ -4,13 +4,20 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import {
+  findChangedEntry,
   hasLocalEntryChanged,
   observeLocalEntry,
 } from "../../../../../adapters/cli/workflows/patch/local-snapshot.ts";
-import { expandPatch, stagePatchFiles } from "../../../../../adapters/cli/workflows/patch/patch-staging.ts";
+import {
+  exclusionHint,
+  expandPatch,
+  stagePatchFiles,
+} from "../../../../../adapters/cli/workflows/patch/patch-staging.ts";
+import { createTreeFilters } from "../../../../../adapters/cli/workflows/patch/tree-filter.ts";
 import { applyEdits } from "../../../../../kernel/core/index/trees/edit.ts";
 import { SETTLE_MS } from "../../../../../kernel/storage/source/source-scan.ts";
 import { byteStringOfText } from "../../../../../kernel/core/base/text.ts";
+import { stubReporter } from "../../../adapters/cli/output/report-fixtures.ts";
 import { EMPTY_INDEX_BODY } from "../../../kernel/client/upload/uploader-test-bench.ts";
 
 let directory: string;
@@ -47,6 +54,87 @@ test.each<[string, () => void, string | null]>([
     });
   },
 );
+
+async function expandWithoutJournals() {
+  const expanded = await expandPatch(
+    [{ kind: "put", local: byteStringOfText(at("tree")), path: byteStringOfText("/to") }],
+    undefined,
+    createTreeFilters({ exclude: ["*-journal", "cache/"] }, stubReporter()),
+  );
+  if (!expanded.ok) throw new Error(expanded.detail);
+  return expanded.value;
+}
+
+function create(...paths: string[]): void {
+  for (const path of paths) fs.writeFileSync(at(path), "");
+}
+
+test.each<[string, () => void, string | null]>([
+  ["an excluded file appears", () => create("tree/new-journal"), null],
+  ["an excluded file vanishes", () => fs.rmSync(at("tree/old-journal")), null],
+  ["an excluded directory appears", () => fs.mkdirSync(at("tree/cache")), null],
+  ["excluded files appear in two directories", () => create("tree/a-journal", "tree/sub/b-journal"), null],
+  ["a file appears whose name is excluded only for directories", () => create("tree/cache"), "tree"],
+  ["an included file appears as well", () => create("tree/new-journal", "tree/sub/new"), "tree/sub"],
+  [
+    "an included file is rewritten as well",
+    () => create("tree/new-journal", "tree/sub/file"),
+    "tree/sub/file",
+  ],
+])("`patch` ignores only the excluded entries when %s", async (_, change, changed) => {
+  create("tree/old-journal");
+  fs.utimesSync(at("tree"), 1, 1);
+  const expanded = await expandWithoutJournals();
+  const edited = applyEdits(EMPTY_INDEX_BODY, expanded.edits);
+  if (!edited.ok) throw new Error("the edits apply to an empty tree");
+  change();
+  expect(await stagePatchFiles(edited.value, expanded, at("staged"))).toEqual({
+    ok: true,
+    value: changed === null ? null : Buffer.from(at(changed)),
+  });
+});
+
+/** Walks the tree. The returned function checks it, and calls `interfere` after each listing of a directory. */
+async function checkWhile(interfere: (listed: string) => void) {
+  const { entries } = await expandWithoutJournals();
+  return async () =>
+    findChangedEntry(
+      [...entries.values()].map((entry) => ({
+        entry: {
+          ...entry,
+          isExcluded(name) {
+            if (["sub", "file"].includes(name.toString())) interfere(entry.file.toString());
+            return entry.isExcluded?.(name) === true;
+          },
+        },
+      })),
+    );
+}
+
+test("`patch` accepts a directory that excluded files change during every check", async () => {
+  let count = 0;
+  const check = await checkWhile(() => create(`tree/sub/${count++}-journal`));
+  create("tree/sub/first-journal");
+  expect(await check()).toBeNull();
+  expect(count).toBeGreaterThan(1);
+});
+
+test("`patch` detects a file that always leaves a directory before it is listed", async () => {
+  const [top, sub] = [at("tree/token"), at("tree/sub/token")];
+  const check = await checkWhile((listed) => {
+    const [from, to] = listed === at("tree") ? [sub, top] : [top, sub];
+    fs.renameSync(from, to);
+  });
+  create("tree/sub/token");
+  fs.utimesSync(at("tree"), 2, 2);
+  expect(await check()).toEqual({ file: Buffer.from(at("tree/sub")) });
+});
+
+test("`patch` mentions excluded files in the error for a directory with patterns, but not for a file", async () => {
+  const expanded = await expandWithoutJournals();
+  expect(exclusionHint(expanded, Buffer.from(at("tree/sub")))).toContain("excluded files");
+  expect(exclusionHint(expanded, Buffer.from(at("tree/sub/file")))).toBe("");
+});
 
 test("`patch` detects a write to a local file that happens just after it copied the file", async () => {
   const file = at("tree/sub/file");
