@@ -44,12 +44,7 @@ import {
   parsePatchChange,
   parseChangesFile,
 } from "../workflows/patch/patch-changes.ts";
-import {
-  exclusionHint,
-  expandPatch,
-  type ExpandedPatch,
-  stagePatchFiles,
-} from "../workflows/patch/patch-staging.ts";
+import { expandPatch, type ExpandedPatch, stagePatchFiles } from "../workflows/patch/patch-staging.ts";
 import {
   suspiciousNameHint,
   findSuspiciousSource,
@@ -209,8 +204,7 @@ async function stageLocalFiles(
   if (staged.value !== null) {
     // A local file changed while it was being copied.
     const message = await awaitRescan(staged.value, run.scans++, reporter);
-    if (message !== null)
-      return errorResult("source_changed", message + exclusionHint(expanded, staged.value));
+    if (message !== null) return errorResult("source_changed", message);
     const rescanned = await expandPatch(run.changes, expanded, run.filterTree);
     if (!rescanned.ok) return rescanned;
     run.expanded = rescanned.value;

@@ -102,7 +102,7 @@ async function stageLocalFile(
       if (entry.stats.isFIFO() && statSync(staged).size === 0)
         reporter.note(`warning: ${EMPTY_PIPE_WARNING}`);
       if (!entry.stats.isFile() || !hasLocalEntryChanged(entry, staged)) return null;
-      const message = await awaitRescan(entry.file, attempt, reporter);
+      const message = await awaitRescan({ file: entry.file }, attempt, reporter);
       if (message !== null) return { kind: "failed", code: "source", message };
     }
   } catch (error) {

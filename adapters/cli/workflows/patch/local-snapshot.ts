@@ -17,7 +17,7 @@ import { settledAtMs } from "../../../../kernel/storage/source/stat-fingerprints
 import { byteString, compareBytes } from "../../../../kernel/core/base/text.ts";
 import { LOCAL_FILE_SYSTEM_TYPES } from "../../../disk/linux/file-system-types.ts";
 import { closeQuietly, errnoOf } from "../../../process/io/os-error.ts";
-import { textOfPath } from "../../../client/report/text-formatting.ts";
+import { quoted, textOfPath, truncatedList } from "../../../client/report/text-formatting.ts";
 import type { Reporter } from "../../../client/report/reporter.ts";
 import { formatSourceError } from "../../../client/report/notices/upload-messages.ts";
 import { openReadStream } from "../../../process/io/open-read-stream.ts";
@@ -41,11 +41,18 @@ export type LocalEntry = {
 /** An entry, with its staged copy if it is a file or a link that the patch uses. */
 export type CopiedEntry = { readonly entry: LocalEntry; readonly copy?: fs.PathLike | undefined };
 
-/** An entry that has changed, or, if `error` is set, that could not be examined. */
-export type FailedCheck = { readonly file: Buffer; readonly error?: unknown };
+export type LocalChange = {
+  readonly file: Buffer;
+  /** Set if the included entries always matched, but the timestamps of these entries kept changing. */
+  readonly unsettled?: readonly Buffer[];
+};
+
+/** `error` is set if the entry could not be examined. */
+type FailedCheck = LocalChange & { readonly error?: unknown };
 
 const COMPARE_BYTES = 1024 * 1024;
 const EXECUTABLE_BIT = 0o100;
+const UNSETTLED_SHOWN_MAX = 3;
 const CHECK_ROUNDS_MAX = 12;
 /** The pause between two rounds of checks, in which the timestamps of a local file system settle. */
 const CHECK_PAUSE_MS = 40;
@@ -105,8 +112,9 @@ export async function findChangedEntry(copied: readonly CopiedEntry[]): Promise<
         return { file: entry.file, error };
       }
     }
-    if (suspect === null || (round > 1 && new Set([...previous, ...unsettled]).size <= 1)) return null;
-    if (round === CHECK_ROUNDS_MAX) return { file: suspect.file };
+    const recent = [...new Set([...previous, ...unsettled])].map(({ file }) => file);
+    if (suspect === null || (round > 1 && recent.length <= 1)) return null;
+    if (round === CHECK_ROUNDS_MAX) return { file: suspect.file, unsettled: recent };
     if (unsettled.length > 1) await setTimeout(CHECK_PAUSE_MS);
     previous = unsettled;
   }
@@ -201,11 +209,25 @@ export async function awaitSettling(attempt: number): Promise<void> {
  * Handles a file that changed during an attempt: warns, waits, and returns null so that the caller retries. After the
  * last attempt, returns an error message instead.
  */
-export async function awaitRescan(file: Buffer, attempt: number, reporter: Reporter): Promise<string | null> {
-  const source = textOfPath(byteString(file));
+export async function awaitRescan(
+  change: LocalChange,
+  attempt: number,
+  reporter: Reporter,
+): Promise<string | null> {
+  const source = textOfPath(byteString(change.file));
   const delayMs = rescanDelayMs(attempt);
-  if (delayMs === null) return formatSourceError({ source, code: "source_changed", detail: source });
+  if (delayMs === null)
+    return formatSourceError({ source, code: "source_changed", detail: source }) + describeUnsettled(change);
   reporter.report({ type: "rescan", source, file: "/", attempt: attempt + 1, attempts: SCANS_MAX });
   await setTimeout(delayMs);
   return null;
+}
+
+function describeUnsettled({ unsettled }: LocalChange): string {
+  if (unsettled === undefined) return "";
+  const names = truncatedList(
+    unsettled.map((file) => quoted(textOfPath(byteString(file)))),
+    UNSETTLED_SHOWN_MAX,
+  );
+  return `; excluded or short-lived files keep changing ${names}: pause their writers, put each in a separate patch, or use \`ciruela sync\``;
 }

@@ -24,7 +24,7 @@ export type PatchChange = (
 };
 
 export const PATCH_DIRECTIVES = {
-  put: ["LOCAL:PATH", "upload the local file or directory LOCAL to PATH"],
+  put: ["LOCAL:PATH", "upload the local file LOCAL to PATH, or merge the directory LOCAL into PATH"],
   remove: ["PATH", "remove a file, or a directory with its contents"],
   rename: ["FROM:TO", "rename a file or directory"],
   copy: ["FROM:TO", "copy a file or directory; its contents are not uploaded again"],

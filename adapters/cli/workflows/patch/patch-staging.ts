@@ -16,6 +16,7 @@ import {
   copyContent,
   findChangedEntry,
   isMissingEntryError,
+  type LocalChange,
   type LocalEntry,
   observeLocalEntry,
 } from "./local-snapshot.ts";
@@ -185,7 +186,7 @@ function expandEntry(
 }
 
 /**
- * Copies the local files into a directory, so that later changes do not affect the upload. Returns the path of an entry
+ * Copies the local files into a directory, so that later changes do not affect the upload. Returns an entry
  * that has changed since it was expanded, which makes the copies unusable, or null.
  */
 export async function stagePatchFiles(
@@ -193,8 +194,8 @@ export async function stagePatchFiles(
   { locals, entries, vanished }: ExpandedPatch,
   directory: string,
   attempt = 1,
-): Promise<Result<Buffer | null, "source" | "local_disk">> {
-  if (vanished !== null) return okResult(vanished);
+): Promise<Result<LocalChange | null, "source" | "local_disk">> {
+  if (vanished !== null) return okResult({ file: vanished });
   const copies = new Map<number, PathLike>();
   const stagePath = createPathStager(directory);
   for (const { edit, path, executable } of puts) {
@@ -225,18 +226,11 @@ async function copyLocal(local: LocalSource, target: PathLike, executable: boole
 async function checkEntries(
   entries: ExpandedPatch["entries"],
   copies: ReadonlyMap<number, PathLike>,
-): Promise<Result<Buffer | null, "source">> {
+): Promise<Result<LocalChange | null, "source">> {
   const failed = await findChangedEntry(
     [...entries].map(([edit, entry]) => ({ entry, copy: copies.get(edit) })),
   );
-  return failed?.error === undefined ? okResult(failed?.file ?? null) : copyError(failed.file, failed.error);
-}
-
-/** Returns an addition to the error for an entry that keeps changing, if excluded files can be the cause. */
-export function exclusionHint({ entries }: ExpandedPatch, changed: Buffer): string {
-  return [...entries.values()].some(({ file, isExcluded }) => isExcluded != null && file.equals(changed))
-    ? "; excluded files also count if they keep appearing in several directories, so exclude those directories or pause their writers"
-    : "";
+  return failed?.error === undefined ? okResult(failed) : copyError(failed.file, failed.error);
 }
 
 function copyError(file: Buffer, error: unknown): Result<never, "source"> {

@@ -4,18 +4,15 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import {
+  awaitRescan,
   findChangedEntry,
   hasLocalEntryChanged,
   observeLocalEntry,
 } from "../../../../../adapters/cli/workflows/patch/local-snapshot.ts";
-import {
-  exclusionHint,
-  expandPatch,
-  stagePatchFiles,
-} from "../../../../../adapters/cli/workflows/patch/patch-staging.ts";
+import { expandPatch, stagePatchFiles } from "../../../../../adapters/cli/workflows/patch/patch-staging.ts";
 import { createTreeFilters } from "../../../../../adapters/cli/workflows/patch/tree-filter.ts";
 import { applyEdits } from "../../../../../kernel/core/index/trees/edit.ts";
-import { SETTLE_MS } from "../../../../../kernel/storage/source/source-scan.ts";
+import { SCANS_MAX, SETTLE_MS } from "../../../../../kernel/storage/source/source-scan.ts";
 import { byteStringOfText } from "../../../../../kernel/core/base/text.ts";
 import { stubReporter } from "../../../adapters/cli/output/report-fixtures.ts";
 import { EMPTY_INDEX_BODY } from "../../../kernel/client/upload/uploader-test-bench.ts";
@@ -50,7 +47,7 @@ test.each<[string, () => void, string | null]>([
     change();
     expect(await stagePatchFiles(edited.value, expanded.value, at("staged"))).toEqual({
       ok: true,
-      value: changed === null ? null : Buffer.from(at(changed)),
+      value: changed === null ? null : { file: Buffer.from(at(changed)) },
     });
   },
 );
@@ -90,7 +87,7 @@ test.each<[string, () => void, string | null]>([
   change();
   expect(await stagePatchFiles(edited.value, expanded, at("staged"))).toEqual({
     ok: true,
-    value: changed === null ? null : Buffer.from(at(changed)),
+    value: changed === null ? null : { file: Buffer.from(at(changed)) },
   });
 });
 
@@ -127,13 +124,15 @@ test("`patch` detects a file that always leaves a directory before it is listed"
   });
   create("tree/sub/token");
   fs.utimesSync(at("tree"), 2, 2);
-  expect(await check()).toEqual({ file: Buffer.from(at("tree/sub")) });
+  expect((await check())?.unsettled?.map(String)).toEqual([at("tree"), at("tree/sub")]);
 });
 
-test("`patch` mentions excluded files in the error for a directory with patterns, but not for a file", async () => {
-  const expanded = await expandWithoutJournals();
-  expect(exclusionHint(expanded, Buffer.from(at("tree/sub")))).toContain("excluded files");
-  expect(exclusionHint(expanded, Buffer.from(at("tree/sub/file")))).toBe("");
+test("the error of `patch` names all directories that never paused, and blames excluded files only then", async () => {
+  const [file, other] = [Buffer.from("app/a"), Buffer.from("app/b")];
+  expect(await awaitRescan({ file, unsettled: [file, other] }, SCANS_MAX, stubReporter())).toContain(
+    'excluded or short-lived files keep changing "app/a", "app/b"',
+  );
+  expect(await awaitRescan({ file }, SCANS_MAX, stubReporter())).toMatch(/\(source_changed: app\/a\)$/);
 });
 
 test("`patch` detects a write to a local file that happens just after it copied the file", async () => {
@@ -146,7 +145,7 @@ test("`patch` detects a write to a local file that happens just after it copied 
   const writer = setTimeout(() => fs.appendFileSync(file, "more"), SETTLE_MS / 2);
   const staged = await stagePatchFiles(edited.value, expanded.value, at("staged"), 2);
   clearTimeout(writer);
-  expect(staged).toEqual({ ok: true, value: Buffer.from(file) });
+  expect(staged).toEqual({ ok: true, value: { file: Buffer.from(file) } });
 });
 
 test("hasLocalEntryChanged compares a file's content with its copy when the file changed too recently for timestamps to be trusted", () => {
