@@ -23,6 +23,7 @@ import {
   type StorageWorld,
 } from "../kernel/storage/storage-fixtures.ts";
 import { readDocExample } from "./doc-examples.ts";
+import { WAIT_TIMEOUT_MS } from "../../support/time-limits.ts";
 
 const LANGUAGES = [
   ["Node", [process.execPath, join(import.meta.dirname, "driver.mjs")]],
@@ -269,7 +270,6 @@ function watcherScript(callback: string): (site: string) => string {
   return (site) => `
 import { readFileSync } from "node:fs";
 import { watchVersions } from "ciruela/reader";
-import { WAIT_TIMEOUT_MS } from "../../support/time-limits.ts";
 const site = ${JSON.stringify(site)};
 let prices;
 const load = ({ path }) => (prices = JSON.parse(readFileSync(path + "/prices.json", "utf8")));
