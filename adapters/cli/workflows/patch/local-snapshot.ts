@@ -93,6 +93,8 @@ export function hasLocalEntryChanged(entry: LocalEntry, copy?: fs.PathLike): boo
  * One round of checks is enough unless a directory has passed with a new mtime. The rounds then continue until at most one
  * entry is unsettled during two consecutive rounds. All others were constant while the first of those rounds examined that
  * entry, so the copies are the state of that moment.
+ *
+ * An entry is unsettled if its timestamps have changed since its previous check, or were then too recent to be trusted.
  */
 export async function findChangedEntry(copied: readonly CopiedEntry[]): Promise<FailedCheck | null> {
   const latest = new Map<LocalEntry, LocalEntry>();
