@@ -116,7 +116,7 @@ spec:
           type: RuntimeDefault
       initContainers:
         - name: directories
-          image: &image registry.example.org/ciruela:1.0.0-alpha.7
+          image: &image registry.example.org/ciruela:1.0.0-alpha.8
           command:
             - /usr/lib/ciruela/node
             - -e
