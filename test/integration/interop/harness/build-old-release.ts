@@ -22,6 +22,7 @@ export const RELEASES = [
   "41827fe6aa2f53772d5eb48ef2638112f9e85e62",
   "0b7c94e638756a0a1ca7dd91daa8ae5cd4008b78",
   "6409798e81f6b166de7d0adf2227d399eaf14592",
+  "06d159f12aabef987d71926340125fe882f729e0",
 ];
 const CHECKOUT = fileURLToPath(new URL("../../../../", import.meta.url));
 const run = promisify(execFile);
