@@ -1,6 +1,6 @@
 /**
  * The exemptions: every condition under which an invariant excuses a broken guarantee, with the sentence of the manual
- * that grants it. A test checks that each sentence exists and that each entry is used, and a hunt reports their use.
+ * that grants it. A test checks that each entry is used, and a hunt reports their use.
  *
  * An exemption is no wider than its sentence. If ordinary use reaches one, fix the product instead of adding a sentence.
  * A condition that only selects what a guarantee is about, such as "the path has a policy", is not an exemption.
@@ -17,7 +17,7 @@ type Ground =
 export type Exemption = {
   /** The page, relative to `docs/`. */
   readonly page: string;
-  /** A quotation from the page, without link targets, emphasis and line breaks. */
+  /** What the page grants, as plain text. The playground displays it. */
   readonly sentence: string;
 } & (
   | { readonly ground: Exclude<Ground, "reported"> }

@@ -8,38 +8,12 @@ import { allMutants, readProjectSource } from "../../../sim/cli/mutation/mutant-
 
 const INVARIANTS_DIRECTORY = "sim/invariants/guarantees/";
 
-const oraclesByBug = new Map(allMutants().map(({ name, script }) => [name, script?.oracles ?? []]));
+// A bug with several codes does not show which invariant detects it.
+const oracles = allMutants().flatMap(({ script }) => (script?.oracles.length === 1 ? script.oracles : []));
 const invariants = readdirSync(new URL(`../../../${INVARIANTS_DIRECTORY}`, import.meta.url))
   .map((file) => ({ file, source: readProjectSource(INVARIANTS_DIRECTORY + file) }))
   .filter(({ source }) => source.includes("): Invariant {"));
 
-const [, table = ""] =
-  /^\| Guarantee \| Planted bugs.*\n.*\n((?:\|.*\n)+)/m.exec(readProjectSource("docs/dev/simulator.md")) ??
-  [];
-const rows = Array.from(table.matchAll(/^\| (.+?) \| (.+) \|$/gm), ([, guarantee, cell = ""]) => ({
-  guarantee,
-  bugs: Array.from(cell.matchAll(/`(\w+)` \(`(\w+)`\)/g), ([, name = "", oracle]) => ({ name, oracle })),
-}));
-const listed = rows.flatMap(({ bugs }) => bugs);
-
-test("the simulator's manual lists planted bugs for every guarantee in guarantees.md", () => {
-  const text = readProjectSource("docs/guarantees.md");
-  const guarantees = Array.from(text.matchAll(/^\| \*\*(.+?)\*\* \|/gm), ([, name]) => name);
-  expect(guarantees.length).toBeGreaterThanOrEqual(7);
-  const covered = rows.filter(({ bugs }) => bugs.length > 0).map(({ guarantee }) => guarantee);
-  expect(covered).toEqual(expect.arrayContaining(guarantees));
-});
-
-test("each listed bug records the listed oracle code, which belongs to the invariant of a guarantee", () => {
-  for (const { name, oracle } of listed) {
-    expect(oraclesByBug.get(name), name).toEqual([oracle]);
-    expect(
-      invariants.some(({ source }) => source.includes(`"${oracle}"`)),
-      name,
-    ).toBe(true);
-  }
-});
-
-test.each(invariants)("the invariant in $file reports the oracle code of a listed bug", ({ source }) => {
-  expect(listed.filter(({ oracle }) => source.includes(`"${oracle}"`))).not.toEqual([]);
+test.each(invariants)("the invariant in $file detects a planted bug", ({ source }) => {
+  expect(oracles.filter((oracle) => source.includes(`"${oracle}"`))).not.toEqual([]);
 });

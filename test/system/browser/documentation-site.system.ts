@@ -12,13 +12,12 @@ import { join, resolve } from "node:path";
 import type { Browser, Page } from "playwright-core";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import { listManualFiles } from "../../../adapters/demo/manual-files.ts";
-import { USER_QUESTIONS } from "../../repo/docs/user-questions.ts";
 import { build } from "../../support/ensure-built.ts";
 import { collectOutput } from "../../support/rig/child-processes.ts";
 import { ClusterRig } from "../../support/rig/cluster-rig.ts";
 import { launchChromium } from "./chromium.ts";
 import { startLoadBalancer, startWebServer } from "./nginx.ts";
-import { FURTHER_QUERIES, listEntryQueries, SECTION_QUERIES } from "./search-queries.ts";
+import { listEntryQueries, PAGE_QUERIES, SECTION_QUERIES } from "./search-queries.ts";
 
 const SERVERS = [1, 2, 3];
 const LOAD_BALANCER = 4;
@@ -226,7 +225,7 @@ test.each([DESKTOP, PHONE])(
     const { page, site } = await openSite(screen);
     await page.getByRole("button", { name: "Search" }).click();
     const misses: string[] = [];
-    for (const [query, section] of [...FURTHER_QUERIES, ...USER_QUESTIONS]) {
+    for (const [query, section] of PAGE_QUERIES) {
       const found = (await search(page, query)).map((link) => link.replace(/#.*/, ""));
       if (!found.includes(urlOf(site, section.replace(/#.*/, ""))))
         misses.push(`${query} found ${found.join(", ")}`);

@@ -1,4 +1,4 @@
-/** Searches beyond the manual's twenty questions. */
+/** The searches that the documentation site must answer. */
 import { loadAllCommands } from "../../../adapters/cli/args/command-line.ts";
 import { buildHelpModel } from "../../../adapters/cli/args/help-model.ts";
 import { TARGET_KEYS } from "../../../adapters/client/project/project-file.ts";
@@ -26,7 +26,7 @@ import { INVARIANTS } from "../../../sim/invariants/violation.ts";
 export type SearchQuery = readonly [query: string, page: string];
 
 // biome-ignore format: a table
-export const FURTHER_QUERIES: readonly SearchQuery[] = [
+export const PAGE_QUERIES: readonly SearchQuery[] = [
   ["How do I reload nginx when the files change?", "docs/rollouts.md"],
   ["Can I run the servers on Kubernetes?", "docs/containers.md"],
   ["Which alerts should I set up in Prometheus?", "docs/monitoring.md"],
@@ -38,6 +38,26 @@ export const FURTHER_QUERIES: readonly SearchQuery[] = [
   ["keep-versions", "docs/versions.md"],
   ["troublesh", "docs/troubleshooting.md"],
   ["kuberentes", "docs/containers.md"],
+  ["Which ports must I open?", "docs/install.md#platforms"],
+  ["How much memory does a server need?", "docs/performance.md#size-a-server"],
+  ["When may a new server receive traffic?", "docs/cluster.md#add-a-server"],
+  ["Does removing a server from peers.txt lock it out?", "docs/cluster.md#retire-a-server"],
+  ["Can I unpack a backup over a server's data?", "docs/recovery.md#back-up-and-restore"],
+  ["What must I change before I return to 1.0.0-alpha.2?", "docs/migrate.md#downgrades"],
+  ["What do I do about a stolen deploy key?", "docs/security.md#revoke-a-deploy-key"],
+  ["Why does edit hang although sync works?", "docs/troubleshooting.md#conditional-changes-are-blocked"],
+  ["How does a CI job get its key?", "docs/deploy.md#deploy-from-ci"],
+  ["How do I keep the job green while one server is down?", "docs/deploy.md#if-a-server-is-down"],
+  ["Which of two overlapping jobs wins?", "docs/versions.md#concurrent-deployments"],
+  ["Does a failed smoke test undo the deployment?", "docs/versions.md#going-live"],
+  ["What happens if I run rollback twice?", "docs/versions.md#ambiguous-rollbacks"],
+  ["Can I get a deleted path back?", "docs/versions.md#deletion"],
+  ["How long is an approval valid?", "docs/reference/records.md#policies"],
+  ["How do I stop open tabs from losing their scripts?", "docs/web-application.md#set-it-up"],
+  ["How do I remove a secret that I have deployed?", "docs/troubleshooting.md#you-deployed-a-secret"],
+  ["How do I read two files from the same version?", "docs/applications.md#read-one-consistent-version"],
+  ["May I repeat an update that timed out?", "docs/library.md#handle-errors"],
+  ["Why can my flags change only once a second?", "docs/reference/modification-times.md#more-than-one-version-per-second"],
 ];
 
 /** Queries that must find one particular section or entry. */
