@@ -30,9 +30,10 @@ function syncArguments(page: string, flag: string, more: readonly string[]) {
 const sync = (page: string, ...more: string[]) => rig.client(syncArguments(page, "on", more));
 const tested = (page: string, command: string, ...more: string[]) =>
   sync(page, "--rollback-on-failure", "--test", command, ...more);
-function putFlag(text: string, ...more: string[]) {
+async function putFlag(text: string, ...more: string[]) {
   writeFileSync(rig.path("flag"), text);
-  return run("put-file", "-s", rig.path("flag"), "-f", "/flag", ...more);
+  const { status, stderr } = await run("put-file", "-s", rig.path("flag"), "-f", "/flag", ...more);
+  expect([status, served("flag")], stderr).toEqual([0, text]);
 }
 
 /** Makes a command line run the built client, with the rig's key. */
@@ -48,7 +49,7 @@ function runAdvice(stderr: string, status = 0): void {
 
 beforeEach(async () => {
   paths += 1;
-  await sync("good");
+  expect((await sync("good")).status).toBe(0);
 });
 
 test("changes keep the previous build, and a plain rollback names the command that restores it", async () => {
