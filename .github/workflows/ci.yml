@@ -11,11 +11,9 @@ concurrency:
 jobs:
   test:
     runs-on: ubuntu-24.04
-    timeout-minutes: 30
+    timeout-minutes: 15
     steps:
       - uses: actions/checkout@v7
-        with:
-          fetch-depth: 0 # The compatibility tests build earlier releases from the history.
       - uses: actions/setup-node@v7
         with:
           node-version: 26

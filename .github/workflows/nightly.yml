@@ -1,4 +1,4 @@
-# Runs the extended tests, the interoperability cases, every system test and chaos. The release check supplies the list, so a new
+# Runs test:full in parts, the interoperability cases, every system test and chaos. The release check supplies the list, so a new
 # system test needs no entry here.
 name: Nightly
 on:
@@ -42,7 +42,7 @@ jobs:
     # The system tests need root and Debian's packages, and create namespaces, loop devices and mounts.
     container:
       # The tests of the executable use the Node.js that releases contain.
-      image: node:${{ contains(fromJSON('["packaging/executable", "packaging/github-action"]'), matrix.name) && 24 || 20 }}-bookworm
+      image: node:${{ contains(fromJSON('["packaging/executable", "packaging/github-action"]'), matrix.name) && 24 || 26 }}-bookworm
       # Podman's store cannot be on the container's own overlayfs, and a private cgroup namespace delegates no controllers.
       options: --privileged --init --shm-size 2g --volume /dev:/dev --volume /tmp --cgroupns=host
     env:

@@ -20,7 +20,7 @@ type Options = {
 const RESULTS = ".release-check";
 const HELP = `Usage: npm run release-check -- [options] [PREFIX...]
 
-Runs .ci/run, the extended tests, the interoperability cases, every system test, chaos and a hunt, or only the parts whose
+Runs .ci/run, test:full, the interoperability cases, every system test, chaos and a hunt, or only the parts whose
 names start with a PREFIX. A part that has passed on the same sources does not run again. A part is skipped if a
 requirement is missing. Logs and results are in ${RESULTS}/; delete that directory to start again.
 

@@ -18,6 +18,10 @@ function npmScript(name: string, script: string, ...args: readonly string[]): Pa
   return { name, command: ["npm", "run", script, "--", ...args] };
 }
 
+function fullSuitePart(name: string, ...projects: readonly string[]): Part {
+  return npmScript(`full/${name}`, "test:full", ...projects.map((project) => `--project=${project}`));
+}
+
 function partsOfSystemTest(file: string): readonly Part[] {
   const whole = npmScript(partNameOf(file), "test:system", relative(CHECKOUT, file));
   if (!SPLIT_BY_SCENARIO.has(whole.name)) return [whole];
@@ -34,7 +38,9 @@ export function listParts(): readonly Part[] {
     .map((file) => join(SYSTEM_TESTS, file));
   return [
     { name: "ci", command: [".ci/run"] },
-    npmScript("extended", "test:extended"),
+    fullSuitePart("gate", "quick", "ci", "alone"),
+    fullSuitePart("processes", "processes", "portable"),
+    fullSuitePart("simulation", "simulation"),
     npmScript("interop", "interop"),
     ...systemTests.flatMap(partsOfSystemTest),
     npmScript("chaos-run", "chaos", "--minutes", "15"),

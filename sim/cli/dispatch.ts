@@ -2,6 +2,7 @@
 import { gaps, mutants } from "./mutation/mutation-commands.ts";
 import { mutate } from "./mutation/sample/mutate-command.ts";
 import { type SimCommand, EXIT, helpSection, type PreparedCommand, SimUsageError } from "./command-spec.ts";
+import { chooseScripts } from "./commands/choose-scripts.ts";
 import { compare } from "./commands/compare-parameters.ts";
 import { demo } from "./commands/demo.ts";
 import { keep, property, replay, shrink, why } from "./commands/debug-failure.ts";
@@ -20,7 +21,7 @@ import { ClosedPipeError } from "./workers/pool.ts";
 const COMMAND_GROUPS: Readonly<Record<string, Readonly<Record<string, SimCommand>>>> = {
   "Find failures": { demo, run, hunt, sequences, property, sweep },
   "Debug a failure": { replay, shrink, why, fork, keep, verbs },
-  "Check coverage": { map, merge, mutate, mutants, gaps },
+  "Check coverage": { map, merge, mutate, mutants, gaps, "choose-scripts": chooseScripts },
   "Measure performance": { compare, swarm, gossip, speed },
 };
 

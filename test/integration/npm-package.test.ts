@@ -1,6 +1,8 @@
 /**
  * Checks the published npm package: its documentation is self-contained, and its only dependency is the prebuilt native
  * module.
+ *
+ * @module-tag full
  */
 import { execFileSync } from "node:child_process";
 import { readFileSync } from "node:fs";

@@ -240,6 +240,8 @@ export function mayImportFile(from: string, to: string): boolean {
       )
         return false;
       if (from.startsWith("sim/invariants/protocol/") && AUDITED_STATE.includes(to)) return true;
+      // `mutate --ci` measures the tests of a tier.
+      if (from === "sim/cli/mutation/sample/check-lists.ts" && to === "test/support/tiers.ts") return true;
       // The swarm model runs the block scheduler without a server around it.
       if (from.startsWith("sim/experiments/swarm-model/")) return startsWithAny(to, ["kernel/", "sim/"]);
       return startsWithAny(to, SIMULATOR_IMPORTS);

@@ -1,4 +1,8 @@
-/** Runs every pair of release operations against the model of the manual (`sim/model/commands/`). */
+/**
+ * Runs every pair of release operations against the model of the manual (`sim/model/commands/`).
+ *
+ * @module-tag slow
+ */
 import { expect, test } from "vitest";
 import { setUpSimulator } from "./cli/run-simulator.ts";
 

@@ -1,4 +1,9 @@
-/** Lets fast-check explore network partitions combined with servers that join, on the real kernel. */
+/**
+ * Lets fast-check explore network partitions combined with servers that join, on the real kernel.
+ *
+ * @module-tag quick
+ * @module-tag slow
+ */
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { createFastCrypto } from "../../sim/cli/workers/fast-crypto.ts";

@@ -144,7 +144,7 @@ const asName: OptionParser<string> = (option, text) =>
 export const keep = defineCommand({
   summary: "Save a failure as a regression test",
   examples: ["found.sim --name late-join"],
-  about: `Reduces a failure and saves it as test/simulation/regressions/WORDS.sim, which \`npm run test:long\` then runs. If FILE is a recording
+  about: `Reduces a failure and saves it as test/simulation/regressions/WORDS.sim, which \`.ci/run\` then runs. If FILE is a recording
 of a real server that crashed, it is saved as test/integration/recording/regressions/WORDS.recording.`,
   words: FILE_ARGUMENT,
   options: {
@@ -180,7 +180,7 @@ of a real server that crashed, it is saved as test/integration/recording/regress
       file,
       `// Found by ${found}: ${detail.split("\n")[0]}\n${formatFailingScript(report, {})}`,
     );
-    printLine(`saved as ${file}, which npm run test:long now runs`);
+    printLine(`saved as ${file}, which .ci/run now runs`);
     return EXIT.ok;
   },
 });

@@ -4,12 +4,11 @@
  * Coverage cannot guide a search to a line that every run reaches. Such a script also has the state and the sequel in which a
  * mistake in its file becomes visible, which is the harder part.
  */
-import { readdirSync, readFileSync } from "node:fs";
-import { basename, dirname, join } from "node:path";
+import { basename, dirname } from "node:path";
 import { PROJECT_DIR, runGit } from "../current-build.ts";
 import { allMutants, scriptVariantsOf } from "../mutation/mutant-file.ts";
+import { listFixedScripts, SCRIPT_DIRECTORIES } from "./fixed-scripts.ts";
 
-const SCRIPT_DIRECTORIES = ["test/simulation/regressions", "test/simulation/behaviour"];
 const SCRIPTS_MAX = 60;
 /** A commit with more files is a move or a feature, and says little about any one of them. */
 const COMMIT_FILES_MAX = 40;
@@ -27,7 +26,8 @@ export function findRelatedScripts(files: readonly string[]): readonly string[] 
   };
   for (const { file, script } of allMutants())
     credit(script ? scriptVariantsOf(script)[0] : undefined, weightOf(file));
-  const texts = readFixedScripts();
+  // Scripts move between directories, so they are matched by name.
+  const texts = new Map(listFixedScripts().map(({ file, text }) => [basename(file), text]));
   for (const changed of readCommits()) {
     const sources = changed.filter((file) => file.startsWith("kernel/"));
     const weight = Math.max(0, ...sources.map(weightOf)) / Math.sqrt(changed.length);
@@ -37,18 +37,6 @@ export function findRelatedScripts(files: readonly string[]): readonly string[] 
     .toSorted(([, a], [, b]) => b - a)
     .slice(0, SCRIPTS_MAX)
     .map(([text]) => text);
-}
-
-/** Scripts move between directories, so they are matched by name. */
-function readFixedScripts(): ReadonlyMap<string, string> {
-  const files = SCRIPT_DIRECTORIES.flatMap((name) =>
-    readdirSync(join(PROJECT_DIR, name), { recursive: true, encoding: "utf8" }).map((file) =>
-      join(PROJECT_DIR, name, file),
-    ),
-  );
-  return new Map(
-    files.filter((file) => file.endsWith(".sim")).map((file) => [basename(file), readFileSync(file, "utf8")]),
-  );
 }
 
 /** Returns the kernel files and the scripts of each small commit. */

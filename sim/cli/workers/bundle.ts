@@ -192,6 +192,7 @@ function createSourcePlugin(
   const changed = [
     "sim/cli/.*",
     "adapters/.*",
+    "test/support/tiers\\.ts",
     `kernel/.*/(${CONSTANT_MODULES.join("|")})\\.ts`,
     relative(PROJECT_ROOT, PROTOCOL_MODULE_PATH),
     ...bugs.map(({ file }) => file),

@@ -1,4 +1,8 @@
-/** A short run of `npm run deployments`, and a check that its comparison detects every kind of difference. */
+/**
+ * A short run of `npm run deployments`, and a check that its comparison detects every kind of difference.
+ *
+ * @module-tag slow
+ */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";

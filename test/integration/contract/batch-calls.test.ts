@@ -1,6 +1,8 @@
 /**
  * Contract tests for the calls that handle many files of one directory at once. A batch call must return the same
  * results as the individual calls, and must fail as a whole if any file differs from what the caller expects.
+ *
+ * @module-tag client
  */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";

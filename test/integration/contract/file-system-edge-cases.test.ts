@@ -1,6 +1,8 @@
 /**
  * Edge cases in which the simulated disk must match a real file system, and durability rules of the simulator's weak
  * crash model.
+ *
+ * @module-tag client
  */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";

@@ -1,6 +1,8 @@
 /**
  * Contract tests for the file-system calls. Each test runs against the native adapter, the portable one and the
  * simulated disk, which must behave identically.
+ *
+ * @module-tag client
  */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";

@@ -53,16 +53,13 @@ async function expectRowPasses(id: string): Promise<void> {
 
 test.each(SAMPLE_ROWS)(
   "the interop test case %s passes when this build is both the client and the servers",
-  { tags: "extended" },
   expectRowPasses,
 );
 
 test("a server that is killed during a download resumes from the blocks it already has", () =>
   expectRowPasses("killed-in-download-other"));
 
-test("with --plant, the interop runner passes a test case only if it detects its injected fault", {
-  tags: "extended",
-}, async () => {
+test("with --plant, the interop runner passes a test case only if it detects its injected fault", async () => {
   const options = optionsOf("--plant");
   const row = rowOf("append-to-server");
   const [found] = await runRows([row], options, () => undefined);

@@ -7,9 +7,9 @@ import { build, COMPILED_ADAPTERS } from "../../support/ensure-built.ts";
 import { ClusterRig, parseJsonRows, writeFileTree } from "../../support/rig/cluster-rig.ts";
 import { lastRelease } from "./harness/build-old-release.ts";
 
-test("the last release opens the database, lists the same log, and restores a kept build", {
-  tags: "extended",
-}, async ({ skip }) => {
+test("the last release opens the database, lists the same log, and restores a kept build", async ({
+  skip,
+}) => {
   const [old] = await Promise.all([lastRelease(), build()]);
   const programs = old.ok ? old.programs : skip(old.why);
   const rig = await ClusterRig.create("127.0.179");

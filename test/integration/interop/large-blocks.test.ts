@@ -8,9 +8,9 @@ import { until } from "../../support/rig/child-processes.ts";
 import { ClusterRig, writeFileTree } from "../../support/rig/cluster-rig.ts";
 import { lastRelease } from "./harness/build-old-release.ts";
 
-test("the last release fails to read large blocks with a clear error, is not offered them, and keeps their files after a downgrade", {
-  tags: "extended",
-}, async ({ skip }) => {
+test("the last release fails to read large blocks with a clear error, is not offered them, and keeps their files after a downgrade", async ({
+  skip,
+}) => {
   const [old] = await Promise.all([lastRelease(), build()]);
   const programs = old.ok ? old.programs : skip(old.why);
   const rig = await ClusterRig.create("127.0.48");

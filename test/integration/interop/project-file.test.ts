@@ -9,9 +9,9 @@ import { buildRelease } from "./harness/build-old-release.ts";
 
 const ALPHA_3_COMMIT = "41827fe6aa2f53772d5eb48ef2638112f9e85e62";
 
-test("1.0.0-alpha.3 rejects a project file with on-ambiguity, and reads one that init has only extended", {
-  tags: "extended",
-}, async ({ skip }) => {
+test("1.0.0-alpha.3 rejects a project file with on-ambiguity, and reads one that init has only extended", async ({
+  skip,
+}) => {
   const [old] = await Promise.all([buildRelease(ALPHA_3_COMMIT), build()]);
   const oldPrograms = old.ok ? old.programs : skip(old.why);
   const cwd = mkdtempSync(join(tmpdir(), "ciruela-downgrade-"));

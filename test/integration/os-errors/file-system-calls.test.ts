@@ -1,5 +1,7 @@
 /**
  * Injects every errno into every call of the file-system port, which servers and clients use to read and write images.
+ *
+ * @module-tag alone
  */
 import { ERRNOS, withFault } from "./fault-injection.ts";
 import * as fs from "node:fs";

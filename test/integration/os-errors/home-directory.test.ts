@@ -1,4 +1,8 @@
-/** Tests a user who has neither `HOME` nor a passwd entry, as in a container with an arbitrary user ID. */
+/**
+ * Tests a user who has neither `HOME` nor a passwd entry, as in a container with an arbitrary user ID.
+ *
+ * @module-tag alone
+ */
 import { expect, test, vi } from "vitest";
 import { createPatternCorrector } from "../../../adapters/client/local/ineffective-patterns.ts";
 import { stateDirectoryOf } from "../../../adapters/mount/lifecycle/state-directory.ts";

@@ -1,4 +1,8 @@
-/** Injects disk errors into the log and into the reader library for applications. */
+/**
+ * Injects disk errors into the log and into the reader library for applications.
+ *
+ * @module-tag alone
+ */
 import { nodeError, withFault } from "./fault-injection.ts";
 import * as fs from "node:fs";
 import { constants, tmpdir } from "node:os";

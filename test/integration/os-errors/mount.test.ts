@@ -1,6 +1,8 @@
 /**
  * Injects errors into the local disk under a mount. Each error may fail at most one request, and must not lose an
  * acknowledged change.
+ *
+ * @module-tag alone
  */
 import { ERRNOS, EUCLEAN, type SyscallFault, setFault, withFault } from "./fault-injection.ts";
 import * as fs from "node:fs";

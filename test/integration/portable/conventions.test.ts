@@ -1,4 +1,8 @@
-/** Tests the rules for each operating system's directories, file names and arguments. They are the same wherever they run. */
+/**
+ * Tests the rules for each operating system's directories, file names and arguments. They are the same wherever they run.
+ *
+ * @module-tag client
+ */
 import { expect, test } from "vitest";
 import { findPathSeparator, pathConversionHint } from "../../../adapters/cli/args/windows-paths.ts";
 import { isValidWindowsName, isValidWindowsTarget } from "../../../adapters/disk/portable/local-paths.ts";

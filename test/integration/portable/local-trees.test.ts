@@ -1,4 +1,8 @@
-/** Scans and writes trees with the storage that the client selects on this system. No server is needed. */
+/**
+ * Scans and writes trees with the storage that the client selects on this system. No server is needed.
+ *
+ * @module-tag client
+ */
 import {
   existsSync,
   mkdirSync,

@@ -1,4 +1,8 @@
-/** Regression tests that replay saved recordings of server crashes. The current code must not fail on any of them. */
+/**
+ * Regression tests that replay saved recordings of server crashes. The current code must not fail on any of them.
+ *
+ * @module-tag full
+ */
 import { mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";

@@ -1,4 +1,8 @@
-/** Tests recording files: replay, rotation, and the error messages for corrupt, truncated or incompatible files. */
+/**
+ * Tests recording files: replay, rotation, and the error messages for corrupt, truncated or incompatible files.
+ *
+ * @module-tag full
+ */
 import { randomBytes } from "node:crypto";
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";

@@ -1,4 +1,8 @@
-/** Tests the memory limits of the event recorder, and its behaviour when a limit is exceeded. */
+/**
+ * Tests the memory limits of the event recorder, and its behaviour when a limit is exceeded.
+ *
+ * @module-tag full
+ */
 import { randomBytes } from "node:crypto";
 import { setImmediate } from "node:timers/promises";
 import { expect, test } from "vitest";

@@ -1,5 +1,7 @@
 /**
  * Checks in simulated clusters that a recording contains enough to replay a server exactly, starting from any snapshot.
+ *
+ * @module-tag full
  */
 import { expect, test } from "vitest";
 import type { Effect } from "../../../kernel/boundary/effect.ts";

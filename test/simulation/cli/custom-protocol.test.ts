@@ -1,6 +1,8 @@
 /**
  * Tests running other code in the simulator: a custom protocol with `--cast`, and the kernel of another checkout with
  * `compare`.
+ *
+ * @module-tag slow
  */
 import { cp, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";

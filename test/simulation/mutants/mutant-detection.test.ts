@@ -4,6 +4,8 @@
  * After changing the kernel, run this quick check that every mutant still applies:
  *
  *   npx vitest run test/simulation/mutants/mutant-files.test.ts
+ *
+ * @module-tag slow
  */
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";

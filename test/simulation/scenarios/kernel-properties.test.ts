@@ -1,4 +1,8 @@
-/** Property tests that run the real kernel in scenarios which fast-check generates, and shrinks on failure. */
+/**
+ * Property tests that run the real kernel in scenarios which fast-check generates, and shrinks on failure.
+ *
+ * @module-tag slow
+ */
 import * as fc from "fast-check";
 import { afterAll, describe, expect, test } from "vitest";
 import { arbitraryScript } from "../../../sim/scenarios/fast-check/script-arbitrary.ts";

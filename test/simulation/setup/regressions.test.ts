@@ -1,4 +1,8 @@
-/** The shrunk scenarios in which the model has found a bug. `commands.ts` describes their notation. */
+/**
+ * The shrunk scenarios in which the model has found a bug. `commands.ts` describes their notation.
+ *
+ * @module-tag ci
+ */
 import { expect, test } from "vitest";
 import { explain, failureOf } from "./shrink.ts";
 

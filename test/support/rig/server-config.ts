@@ -7,7 +7,7 @@ export const CLIENT_WITHOUT_KOFFI = join(
   COMPILED_ADAPTERS,
   "../../test/support/rig/client-without-koffi.cjs",
 );
-/** `npm run test:portable` sets the variable, so that clients use the portable adapter against ordinary servers. */
+/** The Vitest project `portable` sets the variable, so that clients use the portable adapter against ordinary servers. */
 export const CLIENT_PROGRAM =
   process.env["CIRUELA_TEST_HIDE_KOFFI"] === undefined
     ? join(COMPILED_ADAPTERS, "cli/main.js")

@@ -1,4 +1,4 @@
-/** Checks the systemd units of `examples/currency-rates`. The long suite runs the job itself. */
+/** Checks the systemd units of `examples/currency-rates`. `test:full` runs the job itself. */
 import { spawnSync } from "node:child_process";
 import { expect, test } from "vitest";
 

@@ -1,4 +1,8 @@
-/** Tests the Node and Python reader libraries while the directory that they read is replaced and removed. */
+/**
+ * Tests the Node and Python reader libraries while the directory that they read is replaced and removed.
+ *
+ * @module-tag full
+ */
 import { spawn, spawnSync } from "node:child_process";
 import {
   copyFileSync,

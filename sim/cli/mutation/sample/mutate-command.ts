@@ -135,7 +135,7 @@ With --ci, the scripts that CI runs replace the seeds, and all its in-process te
           scripts,
         ),
       );
-      const nameOf = (each: number): string => scripts?.[each]?.name ?? `seed ${each}`;
+      const nameOf = (each: number): string => scripts?.[each]?.file ?? `seed ${each}`;
       const failing = [
         ...baselines.flatMap((run) => (run.failure === null ? [] : [`${nameOf(run.seed)} (${run.failure})`])),
         ...(byTests?.failing ?? []),

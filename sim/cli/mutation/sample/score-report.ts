@@ -1,6 +1,6 @@
 /** Computes and formats the mutation score. `MutationScore` is the output of `mutate --json`, so its names are frozen. */
 import { formatAlignedTable } from "../../output/table.ts";
-import type { FixedScript } from "./check-lists.ts";
+import type { FixedScript } from "../../coverage/fixed-scripts.ts";
 import type { SampledMutant } from "./draw-sample.ts";
 import type { SeedVerdict } from "./seed-trials.ts";
 import type { TestVerdict } from "./test-trials.ts";
@@ -64,7 +64,7 @@ export function toMutantResult(
   };
   if (scripts === null) return result;
   const killedBy = seeds.killedBy && {
-    script: scripts[seeds.killedBy.seed]?.name ?? "",
+    script: scripts[seeds.killedBy.seed]?.file ?? "",
     oracle: seeds.killedBy.oracle,
   };
   return {

@@ -3,7 +3,7 @@ import { EXIT } from "../../command-spec.ts";
 import { createBundle } from "../../workers/bundle.ts";
 import { createSimWorkerPool, type SimWorkerPool, WorkerExitedError } from "../../workers/pool.ts";
 import { createMutantSwitches } from "../mutant-switching.ts";
-import type { FixedScript } from "./check-lists.ts";
+import type { FixedScript } from "../../coverage/fixed-scripts.ts";
 import type { Sample } from "./draw-sample.ts";
 import { ACTIVE_VARIABLE, type Hits } from "./switches.ts";
 

@@ -11,7 +11,7 @@ import { EXIT } from "../../command-spec.ts";
 import { failureCodeOf } from "../../output/failure-code.ts";
 import { createFastCrypto } from "../../workers/fast-crypto.ts";
 import { memos } from "../active-mutants.ts";
-import type { FixedScript } from "./check-lists.ts";
+import type { FixedScript } from "../../coverage/fixed-scripts.ts";
 import type { SeedOutcome, SeedTask } from "./seed-runner.ts";
 import { ACTIVE_VARIABLE, activate, takeHits } from "./switches.ts";
 
@@ -77,14 +77,15 @@ async function runGeneratedScript(seed: number): Promise<RunResult> {
 }
 
 /** Reports no features, so that the shortest scripts run first. A survivor runs with all of them anyway. */
-function runFixedScript({ text, twice = false, excused, forbidsIdleLines }: FixedScript): RunResult {
+function runFixedScript({ text, twice, excused, forbidsIdleLines }: FixedScript): RunResult {
   const parsed = parseScript(text);
   if (!parsed.ok) throw new Error(`line ${parsed.line}: ${parsed.what}`);
   const crypto = createCrypto(primitives);
   const report = checkScript(parsed.script, castOf({}), { crypto, twice, hashed: false, shrinkRunsMax: 0 });
   const isUnexpected =
-    (excused !== undefined && (report.convergedAfter === null || report.excused !== excused)) ||
-    (forbidsIdleLines === true && report.idle.length > 0);
+    report.convergedAfter === null ||
+    report.excused !== excused ||
+    (forbidsIdleLines && report.idle.length > 0);
   const failure = failureCodeOf(report) ?? (isUnexpected ? "expectation_failed" : null);
   return { failure, steps: report.steps, features: [] };
 }

@@ -92,9 +92,7 @@ test("`audit` succeeds on a healthy cluster, both by default and with --expect, 
   }
 });
 
-test("`audit` reports a suspended server as silent and exits with status 75", {
-  tags: "extended",
-}, async () => {
+test("`audit` reports a suspended server as silent and exits with status 75", async () => {
   process.kill(rig.pidOf(2), "SIGSTOP");
   try {
     const { status, rows } = await audit("-t", EXPIRING_DEADLINE, rig.addressOf(1));
@@ -109,9 +107,7 @@ test("`audit` reports a suspended server as silent and exits with status 75", {
   }
 });
 
-test("`audit --local` lists each entry that differs from the local directory, and then does not write the --remember file", {
-  tags: "extended",
-}, async () => {
+test("`audit --local` lists each entry that differs from the local directory, and then does not write the --remember file", async () => {
   const other = rig.path("other");
   mkdirSync(`${other}/sub`, { recursive: true });
   writeFileSync(`${other}/sub/run`, "#!/bin/sh\n", { mode: 0o644 });
@@ -167,9 +163,7 @@ test("`audit` reports how a server tampered with its index: wrong image ID, miss
   expect(new Set(found).size).toBe(cases.length);
 });
 
-test("`audit` exits with a distinct status for an unreachable server, a missing local directory and an invalid image ID", {
-  tags: "extended",
-}, async () => {
+test("`audit` exits with a distinct status for an unreachable server, a missing local directory and an invalid image ID", async () => {
   expect((await audit("127.0.29.99")).status).toBe(69);
   expect((await audit("--local", rig.path("nowhere"), rig.addressOf(1))).status).toBe(66);
   expect((await audit("--expect", "abc", rig.addressOf(1))).status).toBe(64);
@@ -185,7 +179,7 @@ test("`audit` exits with a distinct status for an unreachable server, a missing 
 test.each([
   ["/site/curent", "no server has a version at this path"],
   ["/stie/current", "no server is configured for this path"],
-])('explains the mistyped path %s with "%s"', { tags: "extended" }, async (path, message) => {
+])('explains the mistyped path %s with "%s"', async (path, message) => {
   const { status, stderr } = await rig.client(["audit", "-d", path, rig.addressOf(1)]);
   expect([status, stderr]).toEqual([2, expect.stringContaining(`${path}: ${message}: check the path`)]);
 });

@@ -1,8 +1,4 @@
-/**
- * Tests that the command line and the library report a version that the limit of one per second has delayed.
- *
- * @module-tag extended
- */
+/** Tests that the command line and the library report a version that the limit of one per second has delayed. */
 import { utimesSync } from "node:fs";
 import { createRequire } from "node:module";
 import { expect, onTestFinished, test, vi } from "vitest";

@@ -1,6 +1,9 @@
 /**
  * Runs `ciruela doctor` against a healthy closed cluster, with correct and with broken client settings.
  * `test/system/doctor.system.ts` breaks the servers and their network.
+ *
+ * @module-tag ci
+ * @module-tag slow
  */
 import { appendFileSync, mkdirSync, writeFileSync } from "node:fs";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
@@ -94,7 +97,7 @@ test("reports nothing on a healthy cluster, using only the project file and its 
   });
 });
 
-test("reports nothing for a key that may deploy but may not read", { tags: "extended" }, async () => {
+test("reports nothing for a key that may deploy but may not read", { tags: "full" }, async () => {
   const run = () => doctor("-i", uploadOnly.file, "-d", "/drop/a", rig.addressOf(1));
   await expect.poll(run, WAIT).toEqual({ status: 0, findings: [] });
 });
@@ -161,7 +164,7 @@ test("names a server that hashes without libsodium, and still passes with --stri
     });
 });
 
-test("warns about a misspelt voter", { tags: "extended" }, async () => {
+test("warns about a misspelt voter", { tags: "full" }, async () => {
   const voters = `[${rig.addressOf(1)}, n2, wbe3]`;
   for (const server of [1, 2]) {
     appendFileSync(`${rig.configOf(server)}/server.yaml`, `directories: {site: {voters: ${voters}}}\n`);

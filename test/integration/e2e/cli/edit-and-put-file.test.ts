@@ -1,5 +1,7 @@
 /**
  * Tests `edit` and `put-file`, which change one file of a deployed directory without a local copy of the other files.
+ *
+ * @module-tag portable
  */
 import { randomBytes } from "node:crypto";
 import {
@@ -138,7 +140,7 @@ test("names the temporary directory as the source of a small change, as earlier 
   });
 });
 
-test("does not upload backup files that the editor creates", { tags: "extended" }, async () => {
+test("does not upload backup files that the editor creates", async () => {
   const ended = await edit("/sub/large", editor(`cp "$1" "$1~"; sed -i.bak '1s/^/x/' "$1"`));
   expect(ended, ended.stderr).toMatchObject({ status: 0 });
   await until(
@@ -148,9 +150,7 @@ test("does not upload backup files that the editor creates", { tags: "extended" 
   expect(readdirSync(current(1, "/sub")).toSorted()).toEqual(["empty", "large", "link"]);
 });
 
-test("accepts an editor command with shell arguments, and an editor path that contains spaces", {
-  tags: "extended",
-}, async () => {
+test("accepts an editor command with shell arguments, and an editor path that contains spaces", async () => {
   const script = rig.script(`echo "$1" > "$2"`);
   expect(await put(script, "/words")).toMatchObject({ status: 0 });
   expect(await edit("/words", { CIRUELA_EDITOR: `${script} 'one word'` })).toMatchObject({ status: 0 });
@@ -168,7 +168,7 @@ describe("an unsuccessful edit leaves the servers unchanged", () => {
     ["the editor fails without writing", "exit 7", 1, /exited with status 7/],
     ["the editor removes the file", `rm "$1"`, 1, /removed the file/],
     ["the editor does not exist", null, 1, /cannot be started \(ENOENT\)/],
-  ])("`edit` uploads nothing when %s", { tags: "extended" }, async (_, script, status, expectedError) => {
+  ])("`edit` uploads nothing when %s", async (_, script, status, expectedError) => {
     const trees = before();
     const environment = script === null ? { CIRUELA_EDITOR: rig.path("absent") } : editor(script);
     const ended = await edit("/data.json", environment);
@@ -199,18 +199,12 @@ describe("an unsuccessful edit leaves the servers unchanged", () => {
     ["/data.json/x", 3, /not_a_directory/],
     ["data.json", 1, /--file/],
     ["/sub/../data.json", 1, /--file/],
-  ])(
-    "`edit` rejects the invalid file argument %s",
-    { tags: "extended" },
-    async (file, status, expectedError) => {
-      const ended = await edit(file, editor("exit 9"));
-      expect(ended).toMatchObject({ status, stdout: "", stderr: expect.stringMatching(expectedError) });
-    },
-  );
+  ])("`edit` rejects the invalid file argument %s", async (file, status, expectedError) => {
+    const ended = await edit(file, editor("exit 9"));
+    expect(ended).toMatchObject({ status, stdout: "", stderr: expect.stringMatching(expectedError) });
+  });
 
-  test("`edit` fails when the virtual path does not exist or the server is unreachable", {
-    tags: "extended",
-  }, async () => {
+  test("`edit` fails when the virtual path does not exist or the server is unreachable", async () => {
     const at = (path: string, server: number) =>
       rig.client(rig.signed("edit", "-d", path, "-f", "/a", rig.addressOf(server)));
     expect(await at("/site/absent", 1)).toMatchObject({
@@ -223,9 +217,7 @@ describe("an unsuccessful edit leaves the servers unchanged", () => {
     });
   });
 
-  test("`edit` saves the edits locally when another client deploys a new version while the editor is open", {
-    tags: "extended",
-  }, async () => {
+  test("`edit` saves the edits locally when another client deploys a new version while the editor is open", async () => {
     const ended = await edit(
       "/data.json",
       editor(`${competingUploadCommand("/data.json", "{}")}\necho mine > "$1"`),
@@ -256,9 +248,7 @@ describe("an unsuccessful edit leaves the servers unchanged", () => {
   });
 });
 
-test("a failed `edit` prints a put-file command that uploads the saved edits when pasted into a shell", {
-  tags: "extended",
-}, async () => {
+test("a failed `edit` prints a put-file command that uploads the saved edits when pasted into a shell", async () => {
   const key = rig.path("key with 'quotes'");
   copyFileSync(rig.keyFile, key);
   const args = ["edit", "-i", key, "-k", "KEY", "-d", "/site/current", "-f", "/data.json", rig.addressOf(2)];
@@ -289,9 +279,7 @@ test.each([0, 1, 32_768, 65_536, 10_000_000])(
   },
 );
 
-test("put-file keeps the executable bit of an existing file, and copies the local bit to a new file", {
-  tags: "extended",
-}, async () => {
+test("put-file keeps the executable bit of an existing file, and copies the local bit to a new file", async () => {
   const local = rig.path("tool");
   writeFileSync(local, "#!/bin/sh\nexit 1\n", { mode: 0o755 });
   expect(await put(local, "/tool", "--json")).toMatchObject({ status: 0 });
@@ -311,15 +299,13 @@ test("put-file keeps the executable bit of an existing file, and copies the loca
   });
 });
 
-test("put-file warns when --file repeats the deployed path", { tags: "extended" }, async () => {
+test("put-file warns when --file repeats the deployed path", async () => {
   writeFileSync(rig.path("flags"), "{}");
   const { stderr } = await put(rig.path("flags"), "/site/current/flags.json");
   expect(stderr).toContain('so this creates "/site/current/site/current/flags.json"');
 });
 
-test("put-file reads from a pipe and from a /proc file that reports no size", {
-  tags: "extended",
-}, async () => {
+test("put-file reads from a pipe and from a /proc file that reports no size", async () => {
   const args = rig.signed("put-file", "-d", "/site/current", "-f", "/piped", "-s");
   const line = (source: string) => `${rig.commandLine(args)} ${source} ${rig.addressOf(1)}`;
   for (const [shell, content] of [
@@ -334,9 +320,7 @@ test("put-file reads from a pipe and from a /proc file that reports no size", {
   }
 });
 
-test("`put-file` suggests a fix when the file name is too long, or when --source is a directory or unreadable", {
-  tags: "extended",
-}, async () => {
+test("`put-file` suggests a fix when the file name is too long, or when --source is a directory or unreadable", async () => {
   const local = rig.path("short");
   writeFileSync(local, "short");
   expect(await put(local, `/${"n".repeat(300)}`)).toMatchObject({
@@ -373,7 +357,7 @@ test.each([
   },
 );
 
-test("all concurrent put-file commands succeed with --redo", { tags: "extended" }, async () => {
+test("all concurrent put-file commands succeed with --redo", async () => {
   const files = [1, 2, 3].map((each) => `/turn-${each}`);
   const ended = await Promise.all(
     files.map((file) => {
@@ -399,17 +383,13 @@ describe("edit in a terminal", () => {
     await waitForContentOnAllServers("/data.json", content);
   });
 
-  test("prints where the edits are saved when the user presses Ctrl-C at the prompt", {
-    tags: "extended",
-  }, async () => {
+  test("prints where the edits are saved when the user presses Ctrl-C at the prompt", async () => {
     const { status, output } = await editAtTerminal(`echo other > "$1"`, [[upload, INTERRUPT]]);
     expect(status).toBe(130);
     expect(takeSavedEdits({ status, stdout: "", stderr: output })).toBe("other\n");
   });
 
-  test("merges the edit with a concurrent change to another line of the same file", {
-    tags: "extended",
-  }, async () => {
+  test("merges the edit with a concurrent change to another line of the same file", async () => {
     writeFileSync(rig.path("lines"), "a\nb\nc\nd\n");
     expect(await put(rig.path("lines"), "/data.json")).toMatchObject({ status: 0 });
     const script = `${competingUploadCommand("/data.json", "a\nb\nc\ntheirs\n")}\nsed -i s/^a/mine/ "$1"`;
@@ -422,7 +402,7 @@ describe("edit in a terminal", () => {
     await waitForContentOnAllServers("/data.json", Buffer.from("mine\nb\nc\ntheirs\n"));
   });
 
-  test("offers to reapply the edit on top of a concurrent upload", { tags: "extended" }, async () => {
+  test("offers to reapply the edit on top of a concurrent upload", async () => {
     const script = `${competingUploadCommand("/theirs", "again")}\necho "$PPID" > "$1"`;
     const answers = [
       [upload, "y"],

@@ -27,7 +27,7 @@ test("the rates job deploys each day's rates once, and refuses an implausible or
   await example.expectCleanExit(130);
 });
 
-test("an example exits by itself and cleans up without --keep", { tags: ["extended"] }, async () => {
+test("an example exits by itself and cleans up without --keep", async () => {
   await (await startExample("currency-rates")).expectCleanExit(0);
 });
 

@@ -3,6 +3,8 @@
  * machine, and system directories are moved into the test's directory. Programs that would change the system are replaced by shell
  * functions. `test/system/packaging/debian-package.system.ts` tests the real package under systemd, and `setup.system.ts` runs
  * `ciruela setup`, for which `ciruela init` stands in here.
+ *
+ * @module-tag ci
  */
 import { execFileSync } from "node:child_process";
 import { cpSync, existsSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";

@@ -23,7 +23,7 @@ const upload = (...argv: readonly string[]) => rig.client(rig.signed("upload", .
 const target = (server: number, path: string) => `${rig.addressOf(server)}:${path}`;
 const dryRun = (...argv: readonly string[]) => rig.sync("--dry-run", ...argv);
 
-test("--dry-run warns about an unusable key but still succeeds", { tags: "extended" }, async () => {
+test("--dry-run warns about an unusable key but still succeeds", async () => {
   const argv = ["-i", rig.path("no-key"), "--replace", `${rig.configOf(1)}:/site/key`, rig.addressOf(1)];
   expect(await rig.client(["sync", "--dry-run", ...argv])).toMatchObject({
     status: 0,
@@ -35,7 +35,7 @@ test.concurrent.for([
   ["config_level_mismatch", "/site/feature/login", "1"],
   ["no_config", "/typo/current", "1"],
   ["deadline", "/site/predicted", "3"],
-] as const)("--dry-run predicts a failure with %s", { tags: "extended" }, async ([cause, path, confirm]) => {
+] as const)("--dry-run predicts a failure with %s", async ([cause, path, confirm]) => {
   const result = await dryRun(
     "--json",
     "--confirm",
@@ -48,7 +48,7 @@ test.concurrent.for([
   expect(parseJsonRows(result)).toContainEqual(expect.objectContaining({ reason: "would_fail", cause }));
 });
 
-test("`doctor --all` fails for a target whose destination no server has", { tags: "extended" }, async () => {
+test("`doctor --all` fails for a target whose destination no server has", async () => {
   const project = rig.path("project");
   const yaml = `targets:\n  live:\n    hosts: [${rig.addressOf(1)}]\n    destination: /typo/current\n`;
   writeFileTree(project, { "ciruela.yaml": yaml });
@@ -59,9 +59,7 @@ test("`doctor --all` fails for a target whose destination no server has", { tags
   expect(stdout).toMatch(/FAIL +access +no server has the base directory \/typo\n/);
 });
 
-test("`sync` suggests -m when it is given several hosts of the same cluster without that flag", {
-  tags: "extended",
-}, async () => {
+test("`sync` suggests -m when it is given several hosts of the same cluster without that flag", async () => {
   const hosts = [rig.addressOf(1), rig.addressOf(2)];
   const hint = `note: ${hosts.join(" and ")} appear to be in the same cluster`;
   const apart = await rig.sync("--append", `${source}:/site/apart`, ...hosts);
@@ -153,7 +151,6 @@ test.each([
   [["-d", "SOURCE", "--key-from-env", "NO_SUCH_VARIABLE", "HOST:/site/x"], 2, /NO_SUCH_VARIABLE/],
 ])(
   "`upload` with the arguments %j prints an error and exits with status %i",
-  { tags: "extended" },
   async (argv, status, expectedError) => {
     const args = argv.map((word) => word.replace("HOST", rig.addressOf(1)).replace("SOURCE", source));
     expect(await upload(...args)).toMatchObject({ status, stderr: expect.stringMatching(expectedError) });

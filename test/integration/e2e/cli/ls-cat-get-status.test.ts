@@ -1,4 +1,10 @@
-/** Tests the read-only commands `ls`, `cat`, `get` and `status` against real servers. */
+/**
+ * Tests the read-only commands `ls`, `cat`, `get` and `status` against real servers.
+ *
+ * @module-tag portable
+ * @module-tag ci
+ * @module-tag slow
+ */
 import { spawn } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import {
@@ -108,7 +114,7 @@ test("status discovers all servers and lists their images with the signing times
 });
 
 test("`ls` reads a path from a peer when the server on the command line does not have it, and fails when no server does", {
-  tags: "extended",
+  tags: "full",
 }, async () => {
   const sent = await rig.sync("--replace", `${source}:/alone/x`, rig.addressOf(1));
   expect(sent, sent.stderr).toMatchObject({ status: 0 });
@@ -130,7 +136,7 @@ test("`ls` reads a path from a peer when the server on the command line does not
 });
 
 test("`get` and `sync` print an error instead of crashing when the working directory has been deleted", {
-  tags: "extended",
+  tags: "full",
 }, async () => {
   const runInDeletedDirectory = (argv: readonly string[]) => {
     const directory = rig.path("away");
@@ -158,7 +164,7 @@ describe("error messages and exit statuses of read commands", () => {
     [["ls", "-d", "/site/current", "--trusted-keys", "/no/such", "HOST"], 78, /cannot be read/],
   ])(
     "the read command %j prints an error and exits with status %i",
-    { tags: "extended" },
+    { tags: "full" },
     async (args, status, expectedError) => {
       const argv = args.map((word) => (word === "HOST" ? rig.addressOf(1) : word));
       const ended = await client(...argv);
@@ -189,7 +195,7 @@ describe("error messages and exit statuses of read commands", () => {
 });
 
 test("get shows a progress bar in a terminal and erases it when it finishes", {
-  tags: "extended",
+  tags: "full",
 }, async () => {
   const argv = ["get", ...dir, "-o", rig.path("shown"), rig.addressOf(1)];
   const { status, stdout } = await collectOutput(rig.spawnAtTerminal(argv, { TERM: "xterm", NO_COLOR: "1" }));

@@ -1,6 +1,10 @@
 /**
  * Tests `patch`, which changes several files of a deployed directory atomically without a local copy of the other
  * files.
+ *
+ * @module-tag portable
+ * @module-tag ci
+ * @module-tag slow
  */
 import { randomBytes } from "node:crypto";
 import { execFileSync, type ChildProcess } from "node:child_process";
@@ -97,7 +101,7 @@ test("`patch` applies several kinds of file change as one version, and uploads o
 });
 
 test("`patch` can copy a file and make the copy executable using only content that is already on the servers", {
-  tags: "extended",
+  tags: "full",
 }, async () => {
   const before = readFileSync(current(1, "/copy"));
   const ended = await patch(1, "--copy", "/copy:/program", "--set-exec", "/program", "-t", "50s");
@@ -130,7 +134,7 @@ describe("an invalid patch leaves the servers unchanged", () => {
     [[], 64, /nothing to change/],
   ])(
     "`patch` rejects the arguments %j and leaves the servers unchanged",
-    { tags: "extended" },
+    { tags: "full" },
     async (args, status, expectedError) => {
       const before = digests();
       const ended = await patch(1, ...args);
@@ -144,7 +148,7 @@ describe("an invalid patch leaves the servers unchanged", () => {
     ["remove /no # old\n", 66, /no_such_entry.*the path in line 1 appears to contain a comment/],
   ])(
     "`patch --changes` rejects the line %j and reports that it appears to contain a comment",
-    { tags: "extended" },
+    { tags: "full" },
     async (line, status, expectedError) => {
       const ended = await patch(1, "--changes", file("noted", line.replace("LOCAL", file("app", "app"))));
       expect(ended).toMatchObject({ status, stdout: "", stderr: expect.stringMatching(expectedError) });
@@ -152,7 +156,7 @@ describe("an invalid patch leaves the servers unchanged", () => {
   );
 
   test("`patch` fails for an unreachable server, a missing virtual path or an unauthorised key", {
-    tags: "extended",
+    tags: "full",
   }, async () => {
     const run = (key: string, ...more: readonly string[]) =>
       rig.client(["patch", "-i", key, "--remove", "/index", "-t", "50s", "-d", ...more]);
@@ -186,7 +190,7 @@ const ROUNDS_MAX = 12;
 const CLIENT_STARTUP_MS = 1_500;
 
 test("when two `patch` commands conflict, the same one wins on all servers and the other reports the winning image", {
-  tags: "extended",
+  tags: "full",
 }, async () => {
   const content = file("content", randomBytes(40_000));
   let conflicts = 0;
@@ -213,7 +217,7 @@ test("when two `patch` commands conflict, the same one wins on all servers and t
   }
 });
 
-test("all concurrent patches succeed with --redo", { tags: "extended" }, async () => {
+test("all concurrent patches succeed with --redo", { tags: "full" }, async () => {
   const names = ["r1", "r2", "r3"];
   const all = await Promise.all(
     names.map((name, at) => patch(at + 1, "--put", `${file(name, name)}:/${name}`, "--redo", "9")),
@@ -228,7 +232,7 @@ test("all concurrent patches succeed with --redo", { tags: "extended" }, async (
 });
 
 test("`patch --changes` can tell apart file names that are not valid UTF-8", {
-  tags: "extended",
+  tags: "full",
 }, async () => {
   const content = file("byte-name", "e");
   const changes = (line: (name: string) => string) =>
@@ -252,7 +256,7 @@ test("`patch --changes` can tell apart file names that are not valid UTF-8", {
 });
 
 test("`patch` reports success in both text and JSON output when one server is down", {
-  tags: "extended",
+  tags: "full",
 }, async () => {
   await rig.stop(3);
   const ended = await patch(1, "--put", `${file("down", "json")}:/down`, "--json");

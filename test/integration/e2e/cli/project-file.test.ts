@@ -64,7 +64,7 @@ test("init writes a target once, and never changes it", async () => {
   expect(readFileSync(join(project, "ciruela.yaml"), "utf8")).toBe(text);
 });
 
-test("init warns if it finds no assets of the project's framework", { tags: "extended" }, async () => {
+test("init warns if it finds no assets of the project's framework", async () => {
   const files = { "package.json": '{"dependencies": {"vite": "7"}}', "dist/main.js": "" };
   const { stderr } = await run(
     ["init", "-s", "dist", ...hosts],
@@ -74,7 +74,7 @@ test("init warns if it finds no assets of the project's framework", { tags: "ext
   expect(stderr).toContain("the target retains nothing, because no hashed assets of Vite were found");
 });
 
-test("commands mention the project file when they hide or ignore it", { tags: "extended" }, async () => {
+test("commands mention the project file when they hide or ignore it", async () => {
   const inner = writeFileTree(join(project, "inner"), { ".env": "SECRET=1" });
   const outputs = await Promise.all([
     run(["init", "-i", rig.keyFile, ...hosts], {}, inner),
@@ -100,9 +100,7 @@ test("sync deploys through a proxy that allows only one server of a cluster, or 
   expect(proxy.requested).toContain(hosts[1]); // Discovered servers are not contacted directly either.
 });
 
-test("rollback warns about sensitive files through a proxy that is slow to open tunnels", {
-  tags: "extended",
-}, async () => {
+test("rollback warns about sensitive files through a proxy that is slow to open tunnels", async () => {
   const common = ["-i", rig.keyFile, `server${OPEN_SERVER}.invalid:${rig.port}`];
   for (const name of [".env", "index.html"]) {
     const source = writeFileTree(rig.path(`with${name}`), { [name]: "text" });
@@ -122,9 +120,7 @@ test("rollback warns about sensitive files through a proxy that is slow to open 
   expect(ended.stderr).toContain('would publish environment settings: "/.env"');
 });
 
-test("a failed connection names the proxy's reason, or the option if HTTPS_PROXY is set", {
-  tags: "extended",
-}, async () => {
+test("a failed connection names the proxy's reason, or the option if HTTPS_PROXY is set", async () => {
   const list = ["ls", "-d", "/site/current"];
   const results = await Promise.all([
     run([...list, "--proxy", `deploy:wrong@${proxy.address}`, `server1.invalid:${rig.port}`]),
@@ -141,7 +137,7 @@ test("a failed connection names the proxy's reason, or the option if HTTPS_PROXY
   expect(JSON.stringify(results)).not.toMatch(/wrong|p%40ss|p@ss/);
 });
 
-test("the last line of `doctor` names a proxy that rejects the password", { tags: "extended" }, async () => {
+test("the last line of `doctor` names a proxy that rejects the password", async () => {
   const { stdout } = await run(["doctor", "--proxy", `deploy:wrong@${proxy.address}`, ...hosts]);
   expect(stdout).toMatch(/\nFound .*: the proxy .*\(HTTP 407\).*\n$/);
 });
@@ -172,9 +168,7 @@ test("sync and patch leave out the same excluded files", async () => {
   expect(deployed.toSorted()).toEqual(["c", "index.html", "more", "more/c"]);
 });
 
-test("status counts the paths that the target hides, and --all shows them", {
-  tags: "extended",
-}, async () => {
+test("status counts the paths that the target hides, and --all shows them", async () => {
   expect(await run(["sync", "-d", "/site/preview"])).toMatchObject({ status: 0 });
   const [plain, concise, all, named] = await Promise.all([
     run(["status"]),
@@ -191,7 +185,7 @@ test("status counts the paths that the target hides, and --all shows them", {
   expect(all.stderr + named.stderr).not.toContain("not shown");
 });
 
-test("history does not count a host that is down and in no peers.txt", { tags: "extended" }, async () => {
+test("history does not count a host that is down and in no peers.txt", async () => {
   const retired = `${rig.addressOf(9)}:${rig.port}`;
   const { stdout, stderr } = await run([
     "history",
@@ -244,9 +238,7 @@ test("a change in the directory of another target refuses, asks in a terminal, o
   expect(deployed()).toEqual(["docs", "www"]);
 });
 
-test("sync succeeds and names the first host of the target when that server is down", {
-  tags: "extended",
-}, async () => {
+test("sync succeeds and names the first host of the target when that server is down", async () => {
   await rig.stop(1);
   writeFileSync(join(project, "build/index.html"), "two");
   const ended = await run(["sync"], {}, join(project, "build"));

@@ -166,7 +166,6 @@ test(
 
 test(
   "the client fetches the host name of a server that it knows only by its address",
-  { tags: "extended" },
   async () => {
     const server = {
       machine: machineOf(2),
@@ -225,7 +224,6 @@ test(
 
 test(
   "prints the hook's output and the live version when a canary rollout fails",
-  { tags: "extended" },
   async () => {
     const { status, text, raw } = await run("terminal", syncArgs({ unhealthy: "" }, "--canary", "1,all"), {
       NO_COLOR: "1",
@@ -269,7 +267,6 @@ test(
 
 test(
   "rollback accepts the short ID that sync printed, and warns before it undoes a rollback",
-  { tags: "extended" },
   async () => {
     const deploy = async (page: string): Promise<CommandOutput> => run("terminal", syncArgs({ page }));
     const older = /^Deployed (\w+)/m.exec((await deploy("older")).text)?.[1] ?? "";
@@ -362,7 +359,6 @@ test(
 
 test(
   "rollback names only the actual cause when the target version does not exist",
-  { tags: "extended" },
   async () => {
     const [path, host] = ["/site/single", rig.addressOf(1)];
     const source = writeFileTree(rig.path("single"), { page: "only" });

@@ -1,6 +1,9 @@
 /**
  * Tests `ciruela watch` with a real server, both on a local directory and on a virtual path that it follows through the
  * server.
+ *
+ * @module-tag ci
+ * @module-tag slow
  */
 import { type ChildProcess, spawn } from "node:child_process";
 import { existsSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
@@ -60,7 +63,7 @@ while [ -e ${gate} ]; do sleep 0.05; done`);
 });
 
 test("`watch` through a server passes the new and old image IDs and the local directory to its command", {
-  tags: "extended",
+  tags: "full",
 }, async () => {
   await put("asked", "1");
   const runs = rig.path("runs-asked");
@@ -99,7 +102,7 @@ test("`watch --json` prints an object for each version, including the first vers
   ]);
 });
 
-test("--only-new skips the version that exists at startup", { tags: "extended" }, async () => {
+test("--only-new skips the version that exists at startup", { tags: "full" }, async () => {
   await put("later", "first");
   for (const args of [[directoryOf("later")], ["/site/later", host]]) {
     const program = ["--", "cat", `${directoryOf("later")}/a`];
@@ -115,7 +118,7 @@ test("--only-new skips the version that exists at startup", { tags: "extended" }
 });
 
 test("`watch` retries while the server is down, and reports new versions after the server restarts", {
-  tags: "extended",
+  tags: "full",
 }, async () => {
   await put("away", "1");
   const client = rig.spawnClient([
@@ -145,7 +148,7 @@ test("`watch` retries while the server is down, and reports new versions after t
 });
 
 test("`watch` warns when its command cannot be started, and tries again for the next version", {
-  tags: "extended",
+  tags: "full",
 }, async () => {
   await put("replaced", "1");
   const runs = rig.path("runs-replaced");
@@ -171,7 +174,7 @@ test.each([
   ["in a terminal", "script", ["-qe", "/dev/null", "-c"]],
 ])(
   "sending SIGTERM to `watch` also terminates the child processes of its command (%s)",
-  { tags: "extended" },
+  { tags: "full" },
   async (name, wrapper, args) => {
     const slug = name.replaceAll(" ", "-");
     await put(slug, "1");
@@ -193,7 +196,7 @@ test.each([
   },
 );
 
-test("`watch` exits with status 0 when its stdout pipe is closed", { tags: "extended" }, async () => {
+test("`watch` exits with status 0 when its stdout pipe is closed", { tags: "full" }, async () => {
   await put("piped", "1");
   const client = rig.spawnClient(["watch", "-d", directoryOf("piped")]);
   const ended = new Promise((done) => client.once("exit", done));
@@ -204,7 +207,7 @@ test("`watch` exits with status 0 when its stdout pipe is closed", { tags: "exte
 });
 
 test("`watch` exits at startup with an error that suggests a fix when the path, command or host is invalid", {
-  tags: "extended",
+  tags: "full",
 }, async () => {
   mkdirSync(rig.path("directory"));
   const watch = (...args: readonly string[]) => rig.client(["watch", "-d", ...args]);
@@ -223,7 +226,7 @@ test("`watch` exits at startup with an error that suggests a fix when the path, 
 });
 
 test("`watch` fails over to another server of the cluster when the server on its command line is down", {
-  tags: "extended",
+  tags: "full",
 }, async () => {
   await rig.stop(1);
   for (const each of [1, 2]) rig.configure(each, [1, 2]);

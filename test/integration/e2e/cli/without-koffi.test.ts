@@ -1,5 +1,5 @@
 /**
- * Runs every client command with koffi hidden, against an ordinary server. `npm run test:portable` adds the detailed
+ * Runs every client command with koffi hidden, against an ordinary server. The Vitest project `portable` adds the detailed
  * tests of the commands that use the local disk most.
  */
 import { execFileSync, spawn } from "node:child_process";

@@ -65,9 +65,7 @@ test("keeps the last peer list and reports a problem while peers.txt is unreadab
   await until("the problem is resolved", async () => (await status()).problems.length === 0);
 });
 
-test("accepts the new machine ID of a reinstalled peer when that peer announces it", {
-  tags: "extended",
-}, async () => {
+test("accepts the new machine ID of a reinstalled peer when that peer announces it", async () => {
   const [first, second] = [String(6).padStart(32, "0"), "f".repeat(32)];
   for (const each of [5, 6]) rig.configure(each, [5, 6]);
   await Promise.all([rig.start(5), rig.start(6)]);

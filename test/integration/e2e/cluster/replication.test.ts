@@ -102,9 +102,7 @@ test("replicates a tree with unusual names to all servers, including one that wa
   }
 });
 
-test("servers exit with status 0 on SIGTERM and keep their images across a restart", {
-  tags: "extended",
-}, async () => {
+test("servers exit with status 0 on SIGTERM and keep their images across a restart", async () => {
   expect(await Promise.all([1, 2, 3, 4].map((each) => rig.stop(each)))).toEqual([0, 0, 0, 0]);
   await Promise.all([1, 2, 3, 4].map((each) => rig.start(each)));
   expect(await rig.page(2)).toMatchObject({ images: 1, problems: [] });

@@ -43,9 +43,7 @@ test("succeeds only once a running server is delisted and has no seat", async ()
   expect(await check()).toEqual([75, "unreachable"]);
 });
 
-test("the only voter hands over its seat although it was down when it was delisted", {
-  tags: "extended",
-}, async () => {
+test("the only voter hands over its seat although it was down when it was delisted", async () => {
   await build();
   const rig = await ClusterRig.create("127.0.187");
   onTestFinished(() => rig.close());

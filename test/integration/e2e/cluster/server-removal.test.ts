@@ -1,8 +1,4 @@
-/**
- * Tests uploads that are waiting for a stopped server of a closed cluster when that server is removed from `peers.txt`.
- *
- * @module-tag extended
- */
+/** Tests uploads that are waiting for a stopped server of a closed cluster when that server is removed from `peers.txt`. */
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { build } from "../../../support/ensure-built.ts";
 import { configureClosedMode, fetchSecurePage } from "../../../support/rig/closed-mode.ts";

@@ -1,8 +1,4 @@
-/**
- * Checks that the client names the line of `peers.txt` that prevents a directory's first voter list.
- *
- * @module-tag extended
- */
+/** Checks that the client names the line of `peers.txt` that prevents a directory's first voter list. */
 import { expect, onTestFinished, test } from "vitest";
 import { build } from "../../../support/ensure-built.ts";
 import { ClusterRig, writeFileTree } from "../../../support/rig/cluster-rig.ts";

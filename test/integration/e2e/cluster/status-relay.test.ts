@@ -76,9 +76,7 @@ test("--confirm all succeeds through a port forward when direct connections are 
   ]);
 });
 
-test("an unchanged canary deployment through a port forward counts every server", {
-  tags: "extended",
-}, async () => {
+test("an unchanged canary deployment through a port forward counts every server", async () => {
   const args = ["--replace", `${rig.path("source")}:${PATH}`, "--canary", "1,all", "--confirm", "all"];
   const ended = await rig.client(
     rig.signed("sync", ...args, tunnel?.address ?? ""),
@@ -87,9 +85,7 @@ test("an unchanged canary deployment through a port forward counts every server"
   expect(ended.stderr).toMatch(/ on 3 of 3 servers\.\n$/);
 });
 
-test("--confirm all and status reach every server through a load balancer", {
-  tags: "extended",
-}, async () => {
+test("--confirm all and status reach every server through a load balancer", async () => {
   const environment = divertDirectConnections(rig);
   const ended = await sync(balancer, environment, "--confirm", "all", "-t", "40s");
   expect(ended).toMatchObject({ status: 0 });
@@ -103,9 +99,7 @@ test("--confirm all and status reach every server through a load balancer", {
   });
 });
 
-test("through a port forward, `history` includes the servers that it reaches only by relay, and `diff` still lists changes", {
-  tags: "extended",
-}, async () => {
+test("through a port forward, `history` includes the servers that it reaches only by relay, and `diff` still lists changes", async () => {
   const run = (command: string) =>
     rig.client([command, "-d", PATH, tunnel?.address ?? ""], divertDirectConnections(rig));
   const [history, diff] = await Promise.all([run("history"), run("diff")]);
@@ -114,9 +108,7 @@ test("through a port forward, `history` includes the servers that it reaches onl
   expect(diff).toMatchObject({ status: 0, stdout: expect.stringContaining("file") });
 });
 
-test("`audit` reports the other servers as silent when connections to their addresses all reach the first server", {
-  tags: "extended",
-}, async () => {
+test("`audit` reports the other servers as silent when connections to their addresses all reach the first server", async () => {
   expect(await statesOf("audit", tunnel, divertDirectConnections(rig, addressOf(1)))).toEqual({
     status: 75,
     states: ["n1 ok direct", `n2 silent ${tunnel?.address}`, `n3 silent ${tunnel?.address}`],
@@ -142,9 +134,7 @@ test("--confirm does not count a stopped server when connections to its address 
   expect(states).toHaveLength(3);
 });
 
-test("history and rollback name unresponsive servers instead of reporting that no version exists", {
-  tags: "extended",
-}, async () => {
+test("history and rollback name unresponsive servers instead of reporting that no version exists", async () => {
   await rig.stop(2);
   const args = ["-d", "/site/other", "--json", addressOf(1)];
   const [history, rollback] = await Promise.all([

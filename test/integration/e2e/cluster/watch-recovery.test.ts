@@ -1,8 +1,4 @@
-/**
- * Tests running watchers against real servers that are restored from a backup, or that are behind a load balancer.
- *
- * @module-tag extended
- */
+/** Tests running watchers against real servers that are restored from a backup, or that are behind a load balancer. */
 import { execFileSync } from "node:child_process";
 import { readFileSync, rmSync } from "node:fs";
 import { readFile } from "node:fs/promises";

@@ -1,8 +1,4 @@
-/**
- * Stops or supersedes a version while a 0.6.12 server, which cannot cancel a download, is still downloading it.
- *
- * @module-tag extended
- */
+/** Stops or supersedes a version while a 0.6.12 server, which cannot cancel a download, is still downloading it. */
 import { appendFileSync, existsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterEach, beforeAll, beforeEach, expect, test } from "vitest";

@@ -17,9 +17,7 @@ beforeAll(async () => {
 });
 afterAll(() => rig.close());
 
-test("lists a server's features on its status page, along with the peers whose features differ", {
-  tags: "extended",
-}, async () => {
+test("lists a server's features on its status page, along with the peers whose features differ", async () => {
   const pageOf = async (server: number) =>
     (await rig.page(server)) as { peers: { other_features: unknown[] } };
   await until(
@@ -34,9 +32,7 @@ test("lists a server's features on its status page, along with the peers whose f
   expect(await pageOf(2)).toMatchObject({ features: [], peers: other(1, FEATURES) });
 });
 
-test("`status` prints one line that lists the protocol features that each server is missing", {
-  tags: "extended",
-}, async () => {
+test("`status` prints one line that lists the protocol features that each server is missing", async () => {
   const ended = await rig.client(["status", rig.addressOf(1)]);
   const lines = ended.stderr.split("\n").filter((line) => line.includes("servers differ in features"));
   const missing = FEATURES.toSorted().map((name) => String.raw`n2 \(\S+\) without ${name}`);
@@ -66,7 +62,7 @@ test.each([
   }
 });
 
-test("--disable-feature rejects an unknown name and lists the valid ones", { tags: "extended" }, async () => {
+test("--disable-feature rejects an unknown name and lists the valid ones", async () => {
   const ended = await rig.client(["--disable-feature", "wings", "status", rig.addressOf(1)]);
   expect(ended).toMatchObject({ status: 64, stderr: expect.stringContaining(FEATURES.join(", ")) });
 });
@@ -88,9 +84,7 @@ test("`delete` names a server without records, and proceeds only if the user all
   expect(holders()).toEqual([2]);
 });
 
-test("`status` and `doctor` name the server that kept the deleted path, not the one that deleted it", {
-  tags: "extended",
-}, async () => {
+test("`status` and `doctor` name the server that kept the deleted path, not the one that deleted it", async () => {
   const results = await Promise.all([
     rig.client(["status", "-d", "/site/deleted", rig.addressOf(1)]),
     collectOutput(rig.spawnAtTerminal(["status", rig.addressOf(1)])),
@@ -105,9 +99,7 @@ test("`status` and `doctor` name the server that kept the deleted path, not the 
   }
 });
 
-test("`delete` does not guarantee that a stopped server will apply the deletion", {
-  tags: "extended",
-}, async () => {
+test("`delete` does not guarantee that a stopped server will apply the deletion", async () => {
   await rig.stop(2);
   expect(await rig.client(rig.signed("delete", "-d", "/site/deleted", rig.addressOf(1)))).toMatchObject({
     status: 0,

@@ -46,7 +46,6 @@ test("`patch` can rename, copy and chmod files on a 0.6.12 server by supplying t
 
 test.skipIf(!canMount)(
   "mount commit supplies the blocks that a 0.6.12 server requests, including unchanged ones",
-  { tags: "extended" },
   async () => {
     await setUpLegacyCluster("127.0.163");
     const mounts = new FuseMounts(rig, "/site/current", [1]);
@@ -69,7 +68,7 @@ test.skipIf(!canMount)(
   },
 );
 
-test("does not upload a file with a non-UTF-8 name to a 0.6.12 server", { tags: "extended" }, async () => {
+test("does not upload a file with a non-UTF-8 name to a 0.6.12 server", async () => {
   const address = await setUpLegacyCluster("127.0.162");
   const directory = rig.path("latin");
   mkdirSync(directory);

@@ -29,7 +29,7 @@ function createSource(testRig: ClusterRig): string {
   return directory;
 }
 
-test("replicates a non-UTF-8 file name when no server runs 0.6.12", { tags: "extended" }, async () => {
+test("replicates a non-UTF-8 file name when no server runs 0.6.12", async () => {
   rig = await ClusterRig.create("127.0.171");
   await rig.startAll(2);
   const sent = await rig.sync(

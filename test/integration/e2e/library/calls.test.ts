@@ -1,4 +1,9 @@
-/** Tests each call of the built library against three real servers. */
+/**
+ * Tests each call of the built library against three real servers.
+ *
+ * @module-tag ci
+ * @module-tag slow
+ */
 import { mkdirSync, readdirSync, readFileSync, statSync, symlinkSync, writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { afterAll, beforeAll, expect, test, vi } from "vitest";
@@ -124,7 +129,7 @@ test("update creates a file, skips an unchanged one, and repeats after a conflic
 });
 
 test("concurrent updates through one object take turns, also after one has thrown", {
-  tags: "extended",
+  tags: "full",
 }, async () => {
   await cluster.deploy("/site/turns", { files: { count: "0" } });
   const own = new RangeError("ours");
@@ -271,7 +276,7 @@ test("a deployment with oldImage fails if a rival has deployed the same content"
   ).toMatchObject({ code: "superseded", outcome: "not_applied" });
 });
 
-test("an update that loses a race and may not repeat has a known outcome", { tags: "extended" }, async () => {
+test("an update that loses a race and may not repeat has a known outcome", { tags: "full" }, async () => {
   const rival = await connect({ hosts: [rig.addressOf(2)] });
   async function race(limit: string, timeoutMs: number) {
     const { image } = await cluster.deploy("/site/race", { files: { a: limit } });
@@ -350,7 +355,9 @@ test("refuses invalid arguments with a code, and never quotes a damaged key", as
   expect((await failureOf(connect({ key: body }))).message).not.toContain(body.slice(-40));
 });
 
-test("a watch loop can read while its host is down, and that host later passes off no outdated content as current", async () => {
+test("a watch loop can read while its host is down, and that host later passes off no outdated content as current", {
+  tags: "full",
+}, async () => {
   await cluster.deploy("/site/switch", { files: { state: "off" } });
   const versions = cluster.watch("/site/switch");
   await versions.next();

@@ -132,9 +132,7 @@ test.each(["/site/transfer", "/unkept/transfer"])(
   },
 );
 
-test("patch refuses invalid edits and reads, and passes on an exception or a hook's rejection", {
-  tags: "extended",
-}, async () => {
+test("patch refuses invalid edits and reads, and passes on an exception or a hook's rejection", async () => {
   const path = "/checked/invalid";
   await cluster.deploy(path, { files: { "d/empty": "" } });
   const invalid = [
@@ -173,9 +171,7 @@ test("patch refuses invalid edits and reads, and passes on an exception or a hoo
   expectServed(path, { "d/empty": "" });
 });
 
-test("changes of one path run in the order of their calls, and one that times out in the queue never runs", {
-  tags: "extended",
-}, async () => {
+test("changes of one path run in the order of their calls, and one that times out in the queue never runs", async () => {
   const path = "/site/queue";
   let release!: (text: string) => void;
   const held = new Promise<string>((done) => (release = done));
@@ -251,9 +247,7 @@ test("dry runs describe each call and record nothing, also with retained files",
   expectServed(path, { page: "c", "a.js": "a", "b.js": "b" });
 });
 
-test("under a policy, the image of a dry run can be approved, and a dry approval does not count", {
-  tags: "extended",
-}, async () => {
+test("under a policy, the image of a dry run can be approved, and a dry approval does not count", async () => {
   const [path, source, edits] = ["/prod/site", { files: { a: "1" } }, [{ rename: "a", to: "b" }]];
   await rival.approve(path, (await cluster.deploy(path, source, DRY)).image);
   await cluster.deploy(path, source);
@@ -292,9 +286,7 @@ test("stops a canary rollout that the same object is running, and retries it", a
   expectServed(path, { slow: "", b: "2" });
 });
 
-test("warns of an undefined key, and applies a target's retain only to its destination or to assets", {
-  tags: "extended",
-}, async () => {
+test("warns of an undefined key, and applies a target's retain only to its destination or to assets", async () => {
   const target = {
     hosts: [`${rig.addressOf(1)}:${rig.port}`],
     identity: rig.keyFile,

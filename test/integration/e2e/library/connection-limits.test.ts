@@ -1,8 +1,4 @@
-/**
- * Tests many clients at one address, as behind NAT, against a closed server with the default limits.
- *
- * @module-tag extended
- */
+/** Tests many clients at one address, as behind NAT, against a closed server with the default limits. */
 import { createRequire } from "node:module";
 import { connect, type Socket } from "node:net";
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";

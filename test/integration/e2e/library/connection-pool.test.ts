@@ -49,7 +49,7 @@ test.each([
   ["update", () => increment()],
   ["history", () => cluster.history(PATH)],
   ["batch of 200 reads", () => Promise.all(Array.from({ length: 200 }, () => cluster.read(PATH, "other")))],
-])("a %s reuses its connections in 20 turns", { tags: "extended" }, async (_, call) => {
+])("a %s reuses its connections in 20 turns", async (_, call) => {
   const sockets = await socketsOpenedBy(async () => {
     for (let turn = 0; turn < 20; turn++) await call();
   });
@@ -70,7 +70,7 @@ test("watches, deploys and reads over one connection to each server, and closes 
   expect(sockets.filter(({ destroyed }) => !destroyed)).toEqual([]);
 });
 
-test("downloads and uploads large files over one connection at once", { tags: "extended" }, async () => {
+test("downloads and uploads large files over one connection at once", async () => {
   const own = await connect([1]);
   const [down, up] = [randomBytes(40 << 20), randomBytes(40 << 20)];
   await own.deploy("/site/down", { files: { data: down } });
@@ -82,7 +82,7 @@ test("downloads and uploads large files over one connection at once", { tags: "e
   expect(down.equals(read)).toBe(true);
 });
 
-test("keeps watching after a rotation of the cluster key and a restart", { tags: "extended" }, async () => {
+test("keeps watching after a rotation of the cluster key and a restart", async () => {
   const own = await connect([2]);
   const versions = own.watch("/site/rotated");
   const first = versions.next();
@@ -117,7 +117,7 @@ test("does not use its own last version after another program has changed or del
   await other.close();
 });
 
-test("waits again for a server that has returned", { tags: "extended" }, async () => {
+test("waits again for a server that has returned", async () => {
   await increment();
   await rig.stop(3, "SIGKILL");
   for (let at = 0; at < 2; at++) expect((await increment()).servers).toHaveLength(2);

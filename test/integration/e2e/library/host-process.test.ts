@@ -50,9 +50,7 @@ const RESOURCES = `() => ({
   signals: process.eventNames().filter((name) => String(name).startsWith("SIG")),
 })`;
 
-test("leaves no descriptor, timer or signal handler after close, even with calls in progress", {
-  tags: "extended",
-}, async () => {
+test("leaves no descriptor, timer or signal handler after close, even with calls in progress", async () => {
   // The client caches the hashes and the index of a directory with this many files.
   const large = writeFileTree(
     rig.path("large"),
@@ -108,7 +106,7 @@ test("works from CommonJS in a worker thread, without the native module", async 
   ]);
 });
 
-test("works inside an ES module bundle", { tags: "extended" }, async () => {
+test("works inside an ES module bundle", async () => {
   const contents = `import { connect } from "ciruela";
     const cluster = await connect(options);
     await cluster.deploy("/site/bundled", { files: { a: "1" } });
@@ -144,7 +142,7 @@ test("a refused key or a wrong cluster key affects only its own object", async (
   ]);
 });
 
-test("processes that increment one counter lose no update", { tags: "extended" }, async () => {
+test("processes that increment one counter lose no update", async () => {
   const prelude = `import { connect } from "ciruela";\nconst cluster = await connect(options);\n`;
   await run("mjs", `${prelude}report(await cluster.deploy("/site/counter", { files: { count: "0" } }));`);
   const increment = `${prelude}for (let at = 0; at < 4; at++) await cluster.update("/site/counter", "count", (old) => String(Number(old) + 1));\nreport(0);`;

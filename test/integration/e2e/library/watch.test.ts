@@ -1,8 +1,4 @@
-/**
- * Tests the library's `watch` against a server that pushes, and one that must be polled.
- *
- * @module-tag extended
- */
+/** Tests the library's `watch` against a server that pushes, and one that must be polled. */
 import { spawn } from "node:child_process";
 import { createRequire } from "node:module";
 import { afterAll, beforeAll, describe, expect, test, vi } from "vitest";

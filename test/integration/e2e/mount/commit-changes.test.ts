@@ -254,9 +254,7 @@ function sentBytes(reports: readonly UploaderReport[]): number {
   return reports.reduce((sum, report) => (report.type === "finished" ? sum + report.bytes : sum), 0);
 }
 
-test("committing a one-byte append to a large mounted file downloads one block and uploads little data", {
-  tags: "extended",
-}, async () => {
+test("committing a one-byte append to a large mounted file downloads one block and uploads little data", async () => {
   await upload();
   const mounted = await mount();
   write(mounted, "/large", LARGE_BYTES, Buffer.from("x"));
@@ -298,9 +296,7 @@ test("after a mount commits written, truncated, extended and renamed files, the 
   await waitForTreeOnAllServers(expectedTree);
 });
 
-test("a mount commit keeps its local changes when another client has deployed a newer version, and --redo reapplies them", {
-  tags: "extended",
-}, async () => {
+test("a mount commit keeps its local changes when another client has deployed a newer version, and --redo reapplies them", async () => {
   await upload();
   const mounted = await mount();
   write(mounted, "/large", 5, Buffer.from("changed"));
@@ -326,9 +322,7 @@ test("a mount commit keeps its local changes when another client has deployed a 
   await waitForTreeOnAllServers(mounted.expectedTree);
 });
 
-test("merges concurrent commits from two mounts that changed different files", {
-  tags: "extended",
-}, async () => {
+test("merges concurrent commits from two mounts that changed different files", async () => {
   await upload();
   const [one, other] = [await mount(), await mount()];
   write(one, "/large", 5, Buffer.from("changed"));
@@ -353,9 +347,7 @@ test("a mount commit reports a conflict and uploads nothing when another upload 
   await waitForTreeOnAllServers(theirs);
 });
 
-test("a mount commit uploads nothing when a file was rewritten with identical content", {
-  tags: "extended",
-}, async () => {
+test("a mount commit uploads nothing when a file was rewritten with identical content", async () => {
   await upload();
   const mounted = await mount();
   write(mounted, "/guides/small", 0, Buffer.from("small"));
@@ -400,9 +392,7 @@ async function copyOut(from: MountFileSystem, ino: number, to: string): Promise<
   }
 }
 
-test("`get` returns exactly the mounted tree after its changes are committed", {
-  tags: "extended",
-}, async () => {
+test("`get` returns exactly the mounted tree after its changes are committed", async () => {
   await upload();
   const open = async (): Promise<VersionReader> => {
     const opened = await openVersion(PATH, firstServer(), NO_TRUST);

@@ -1,5 +1,7 @@
 /**
  * Mounts a directory of real servers through FUSE, and tests reading, writing, committing and recovery from failures.
+ *
+ * @module-tag slow
  */
 import { randomBytes } from "node:crypto";
 import { execFileSync, spawn } from "node:child_process";
@@ -153,9 +155,7 @@ describe.runIf(canMount)("ciruela mount", () => {
     await until("the mount is no longer listed", async () => (await mounts.listed()).length === 0);
   });
 
-  test("`mount commit` uploads the changes left by a killed mount process without mounting again", {
-    tags: "extended",
-  }, async () => {
+  test("`mount commit` uploads the changes left by a killed mount process without mounting again", async () => {
     await upload();
     await mounts.mount("left", "--write");
     writeFileSync(at("left", "/two"), "late\n");
@@ -166,9 +166,7 @@ describe.runIf(canMount)("ciruela mount", () => {
     expect((await mounts.control("commit", "left")).status).toBe(SYSEXIT.noInput);
   });
 
-  test("rejects a second commit and blocks writers while a commit is in progress", {
-    tags: "extended",
-  }, async () => {
+  test("rejects a second commit and blocks writers while a commit is in progress", async () => {
     await upload();
     await mounts.mount("held", "--write");
     writeFileSync(at("held", "/one"), "first\n");
@@ -185,7 +183,7 @@ describe.runIf(canMount)("ciruela mount", () => {
     await until("the server has both changes", () => readFileSync(served(1, "/two"), "utf8") === "second\n");
   });
 
-  test("--follow shows a new version to files opened after its upload", { tags: "extended" }, async () => {
+  test("--follow shows a new version to files opened after its upload", async () => {
     await upload();
     await mounts.mount("follow", "--follow");
     expect(readFileSync(at("follow", "/one"), "utf8")).toBe("1\n");
@@ -218,9 +216,7 @@ describe.runIf(canMount)("ciruela mount", () => {
     expect((await mounts.control("end", "follow")).status).toBe(0);
   });
 
-  test("--follow logs a warning when its path is deleted, and follows the next deployment", {
-    tags: "extended",
-  }, async () => {
+  test("--follow logs a warning when its path is deleted, and follows the next deployment", async () => {
     await upload();
     await mounts.mount("deleted", "--follow");
     const log = `/proc/${await mounts.pidOf("deleted")}/fd/2`;
@@ -234,9 +230,7 @@ describe.runIf(canMount)("ciruela mount", () => {
     expect((await mounts.control("end", "deleted")).status).toBe(0);
   });
 
-  test("a mount keeps its changes and accepts writes again when all servers die in the middle of a commit", {
-    tags: "extended",
-  }, async () => {
+  test("a mount keeps its changes and accepts writes again when all servers die in the middle of a commit", async () => {
     await upload();
     await mounts.mount("unsettled", "--write");
     writeFileSync(at("unsettled", "/one"), "first\n");
@@ -254,9 +248,7 @@ describe.runIf(canMount)("ciruela mount", () => {
     expect(readFileSync(served(1, "/one"), "utf8")).toBe("first\n");
   });
 
-  test("refuses to commit changes that exceed the maximum image size, and explains why", {
-    tags: "extended",
-  }, async () => {
+  test("refuses to commit changes that exceed the maximum image size, and explains why", async () => {
     await upload();
     await mounts.mount("huge", "--write");
     expect(() => truncateSync(at("huge", "/one"), 2 ** 45)).toThrow("EFBIG");
@@ -268,7 +260,7 @@ describe.runIf(canMount)("ciruela mount", () => {
     expect((await mounts.control("end", "huge")).status).toBe(0);
   });
 
-  test("treats a symlink and its target as the same mount point", { tags: "extended" }, async () => {
+  test("treats a symlink and its target as the same mount point", async () => {
     await upload();
     symlinkSync("behind-link", at("link"));
     await mounts.mount("link");
@@ -279,7 +271,7 @@ describe.runIf(canMount)("ciruela mount", () => {
     expect(readdirSync(at("link"))).toEqual([]);
   });
 
-  test("rejects a mount point that cannot be created", { tags: "extended" }, async () => {
+  test("rejects a mount point that cannot be created", async () => {
     await upload();
     const refused = await rig.client([
       "mount",
@@ -292,7 +284,7 @@ describe.runIf(canMount)("ciruela mount", () => {
     expect(refused.stderr).toContain('"/proc/ciruela/inner" cannot be used (ENOENT)');
   });
 
-  test("mount end succeeds while a process still has a file open", { tags: "extended" }, async () => {
+  test("mount end succeeds while a process still has a file open", async () => {
     await upload();
     await mounts.mount("open", "--write");
     const file = openSync(at("open", "/two"), "r");
@@ -303,9 +295,7 @@ describe.runIf(canMount)("ciruela mount", () => {
     closeSync(file);
   });
 
-  test("mount commit and mount end wait for the upload that an earlier unmount started", {
-    tags: "extended",
-  }, async () => {
+  test("mount commit and mount end wait for the upload that an earlier unmount started", async () => {
     await upload();
     for (const verb of ["commit", "end"]) {
       await mounts.mount("late", "--write");
@@ -335,7 +325,7 @@ describe.runIf(canMount)("ciruela mount", () => {
     }
   });
 
-  test("mount commit waits for the upload when it races with an unmount", { tags: "extended" }, async () => {
+  test("mount commit waits for the upload when it races with an unmount", async () => {
     await upload();
     for (let round = 0; round < 5; round++) {
       await mounts.mount("raced", "--write");
@@ -374,7 +364,7 @@ describe.runIf(canMount)("ciruela mount", () => {
     }
   });
 
-  test("mount end cleans up a mount whose processes were all killed", { tags: "extended" }, async () => {
+  test("mount end cleans up a mount whose processes were all killed", async () => {
     await upload();
     await mounts.mount("dead");
     const pid = await mounts.pidOf("dead");
@@ -393,9 +383,7 @@ describe.runIf(canMount)("ciruela mount", () => {
     expect(readdirSync(at("dead"))).toEqual([]);
   });
 
-  test("`mount end` rejects a relative path when the working directory has been deleted", {
-    tags: "extended",
-  }, async () => {
+  test("`mount end` rejects a relative path when the working directory has been deleted", async () => {
     const directory = at("removed");
     mkdirSync(directory);
     const line = rig.commandLine(["mount", "end", "site"]);
@@ -408,9 +396,7 @@ describe.runIf(canMount)("ciruela mount", () => {
     expect(stderr).toContain("absolute path");
   });
 
-  test("`mount` mentions XDG_STATE_HOME in its error when it cannot create the directory for local changes", {
-    tags: "extended",
-  }, async () => {
+  test("`mount` mentions XDG_STATE_HOME in its error when it cannot create the directory for local changes", async () => {
     const args = ["mount", "-d", "/site/current", at("stateless"), rig.addressOf(1)];
     const refused = await rig.client(args, { XDG_STATE_HOME: rig.keyFile });
     expect(refused.status, refused.stderr).toBe(SYSEXIT.local);

@@ -81,7 +81,6 @@ describe.runIf(canMount)("mount with an uncommitted change", () => {
 
   test.each(["commit", "end"])(
     "`mount %s` finishes its upload even if the directory is unmounted meanwhile",
-    { tags: "extended" },
     async (verb) => {
       let stderrText = Promise.resolve("");
       await whileFrozen(async () => {
@@ -98,7 +97,6 @@ describe.runIf(canMount)("mount with an uncommitted change", () => {
 
   test.each(["commit", "end"])(
     "a mount that is killed during `mount %s` can be mounted again once that command finishes",
-    { tags: "extended" },
     async (verb) => {
       const pid = await mounts.pidOf(mountName);
       let stderrText = Promise.resolve("");
@@ -137,9 +135,7 @@ describe.runIf(canMount)("mount with an uncommitted change", () => {
     expect(readFileSync(at("/a"), "utf8")).toBe("new");
   });
 
-  test("`mount discard` warns that the upload of an interrupted commit may still go live", {
-    tags: "extended",
-  }, async () => {
+  test("`mount discard` warns that the upload of an interrupted commit may still go live", async () => {
     await whileFrozen(async () => {
       const command = rig.spawnClient(["mount", "commit", at()]);
       const ended = collectOutput(command);
@@ -152,9 +148,7 @@ describe.runIf(canMount)("mount with an uncommitted change", () => {
     expect(await runMountCommand("discard")).toContain("the servers may still activate it");
   });
 
-  test("--redo reapplies changes that had reached only one server before another upload replaced them", {
-    tags: "extended",
-  }, async () => {
+  test("--redo reapplies changes that had reached only one server before another upload replaced them", async () => {
     for (const name of ["/not-server-2", "/not-server-3"]) writeFileSync(at(name), "");
     expect((await mounts.control("commit", mountName)).status).toBe(SYSEXIT.refused);
     await until("one server has the change", () => textAt(1) === "new");

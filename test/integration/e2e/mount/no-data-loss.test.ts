@@ -1,6 +1,9 @@
 /**
  * Checks that ordinary use of a writable mount, including interruptions and full disks, loses no data locally or on the
  * servers.
+ *
+ * @module-tag ci
+ * @module-tag slow
  */
 import { execFileSync } from "node:child_process";
 import {
@@ -95,7 +98,9 @@ describe.runIf(canMount)("writable mount", () => {
     await until("the servers have the change", () => !existsSync(served("/b/c", 2)));
   });
 
-  test("warns about the secrets and rewritten files that a commit adds, also if `umount` deploys them in the background", async () => {
+  test("warns about the secrets and rewritten files that a commit adds, also if `umount` deploys them in the background", {
+    tags: "full",
+  }, async () => {
     await upload({ a: "1", "old/.env": "A=1\n" });
     await mounts.mount(mountName, "--write");
     mkdirSync(at("/plugin/.git"), { recursive: true });
@@ -129,7 +134,7 @@ describe.runIf(canMount)("writable mount", () => {
   });
 
   test("a mount can commit further changes after an interrupted commit whose upload had already reached the servers", {
-    tags: "extended",
+    tags: "full",
   }, async () => {
     await upload({ "rates.json": "1\n", other: "1\n" });
     await mounts.mount(mountName, "--write");
@@ -155,7 +160,7 @@ describe.runIf(canMount)("writable mount", () => {
   });
 
   test("returns ENOSPC to writers when the local disk is full, but can still commit", {
-    tags: "extended",
+    tags: "full",
   }, async () => {
     await upload({ "rates.json": "1\n" });
     const disk = rig.path("small-disk");
@@ -186,7 +191,7 @@ describe.runIf(canMount)("writable mount", () => {
   });
 
   test("after `mount commit --redo`, a file that was rewritten locally with identical content shows another client's newer content", {
-    tags: "extended",
+    tags: "full",
   }, async () => {
     await upload({ "rates.json": '{"EUR": 1.08}\n', log: "1\n" });
     await mounts.mount(mountName, "--write");
@@ -218,7 +223,7 @@ describe.runIf(canMount)("writable mount", () => {
   });
 
   test("a mount shows the servers' modification times, and keeps those of locally changed files after a remount", {
-    tags: "extended",
+    tags: "full",
   }, async () => {
     await upload({ old: "1\n", new: "1\n" });
     const file = rig.path("newer");
@@ -241,7 +246,7 @@ describe.runIf(canMount)("writable mount", () => {
   });
 
   test("a file with mode 0600 keeps that mode in the mount, and `mount commit` warns that it becomes readable on the servers", {
-    tags: "extended",
+    tags: "full",
   }, async () => {
     await upload({ a: "1\n" });
     await mounts.mount(mountName, "--write", "--allow-other");
@@ -256,7 +261,7 @@ describe.runIf(canMount)("writable mount", () => {
   });
 
   test("shares content between hard links until the commit, which stores them as separate files", {
-    tags: "extended",
+    tags: "full",
   }, async () => {
     await upload({ a: "1\n" });
     await mounts.mount(mountName, "--write");
@@ -302,7 +307,7 @@ describe.runIf(canMount)("writable mount", () => {
   });
 
   test("a directory can be mounted again while the servers are down, with its uncommitted changes and previously committed files", {
-    tags: "extended",
+    tags: "full",
   }, async () => {
     await upload({ a: "1\n" });
     await mounts.mount(mountName, "--write");
@@ -322,7 +327,7 @@ describe.runIf(canMount)("writable mount", () => {
   });
 
   test("a mount fails over to another server when the server on its command line dies after a commit", {
-    tags: "extended",
+    tags: "full",
   }, async () => {
     await upload({ a: "1\n", b: "2\n" });
     const args = rig.signed(
@@ -350,7 +355,7 @@ describe.runIf(canMount)("writable mount", () => {
   });
 
   test("mount end reapplies the changes on top of another upload when the mount was started with --redo", {
-    tags: "extended",
+    tags: "full",
   }, async () => {
     await upload({ a: "1\n", b: "2\n" });
     await mounts.mount(mountName, "--write", "--redo");
@@ -362,7 +367,7 @@ describe.runIf(canMount)("writable mount", () => {
   });
 
   test("two concurrent mount end commands both wait until the changes are uploaded", {
-    tags: "extended",
+    tags: "full",
   }, async () => {
     await upload({ a: "1\n" });
     await mounts.mount(mountName, "--write");

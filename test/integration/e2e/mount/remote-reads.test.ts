@@ -1,8 +1,4 @@
-/**
- * Tests `openVersion`, through which a mount reads blocks, while the real servers receive uploads, stop and restart.
- *
- * @module-tag extended
- */
+/** Tests `openVersion`, through which a mount reads blocks, while the real servers receive uploads, stop and restart. */
 import { randomBytes } from "node:crypto";
 import { readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";

@@ -1,4 +1,9 @@
-/** Tests messages, the log, deletion, expiry, promotion and policies on three real servers. Each test has its own path. */
+/**
+ * Tests messages, the log, deletion, expiry, promotion and policies on three real servers. Each test has its own path.
+ *
+ * @module-tag ci
+ * @module-tag slow
+ */
 import { execFileSync, spawn } from "node:child_process";
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
@@ -121,7 +126,7 @@ test.concurrent("a project records its Git commit, and an earlier commit names t
   expect((await deploy()).stderr).not.toMatch(/later commit|removed/);
 });
 
-test.concurrent("a preview expires on every server", { tags: "extended" }, async () => {
+test.concurrent("a preview expires on every server", { tags: "full" }, async () => {
   await succeed(sync("/site/preview", "preview", "--expires", `${Math.floor(WAIT_TIMEOUT_MS / 2_000)}s`));
   await until("the preview has expired", () => pagesOf("/site/preview").every((page) => page === null));
   const log = await logOf("/site/preview");
@@ -134,7 +139,7 @@ test.concurrent("a preview expires on every server", { tags: "extended" }, async
   await succeed(run("delete", "-d", "/site/preview"));
 });
 
-test.concurrent("dry runs show what would happen, and change nothing", async () => {
+test.concurrent("dry runs show what would happen, and change nothing", { tags: "full" }, async () => {
   const { image } = parseJsonResult(
     await succeed(sync("/site/tested", "tested", "--message", "Why", "--json")),
   );
@@ -175,7 +180,7 @@ test.concurrent("dry runs show what would happen, and change nothing", async () 
 });
 
 test.concurrent("`doctor` fails a target that does not name the directory's environment", {
-  tags: "extended",
+  tags: "full",
 }, async () => {
   const project = writeFileTree(rig.path("unnamed"), {
     "ciruela.yaml": `targets:\n  web:\n    hosts: [${rig.addressOf(1)}]\n    destination: /prod/unnamed\n`,
@@ -186,14 +191,14 @@ test.concurrent("`doctor` fails a target that does not name the directory's envi
 });
 
 test.concurrent("a rejection prints the approver's command on a line of its own", {
-  tags: "extended",
+  tags: "full",
 }, async () => {
   const { stderr } = await sync("/prod/plain", "plain", "--environment", "production");
   expect(stderr).toMatch(/^ +ciruela --port \d+ approve -d \/prod\/plain --version [0-9a-f]{64} /m);
 });
 
 test.concurrent("metadata keys that would share a variable of a hook are refused", {
-  tags: "extended",
+  tags: "full",
 }, async () => {
   const { status, stderr } = await sync("/site/keys", "keys", "--meta", "a.b=1", "--meta", "A-b=2");
   expect([status, stderr]).toEqual([2, expect.stringContaining("CIRUELA_META_A_B")]);
@@ -218,7 +223,7 @@ test.concurrent("a key that cannot replace a path cannot delete it or let it exp
 });
 
 test.concurrent("a promotion needs the environment and a second key, and a rollback needs no new approval", {
-  tags: "extended",
+  tags: "full",
 }, async () => {
   const promote = (...more: string[]) =>
     run("promote", "--from", "/site/staging", "--to", "/prod/current", "--confirm", "all", "--json", ...more);
@@ -267,7 +272,9 @@ test.concurrent("a promotion needs the environment and a second key, and a rollb
   });
 });
 
-test.concurrent("approvers and users see one ID for a build with retained files", async () => {
+test.concurrent("approvers and users see one ID for a build with retained files", {
+  tags: "full",
+}, async () => {
   const options = ["--retain", "*.js", "--retain-for", "2h", "--environment", "production", "--json"];
   async function deploy(path: string, text: string): Promise<string> {
     const source = writeFileTree(rig.path(`build-${text}`), { page: text, [`${text}.js`]: text });
@@ -319,7 +326,7 @@ test.concurrent("approvers and users see one ID for a build with retained files"
 });
 
 test.concurrent("a version whose message and metadata are at their limits can be promoted", {
-  tags: "extended",
+  tags: "full",
 }, async () => {
   const meta = Array.from({ length: 32 }, (_, at) => `--meta=k${at + 10}=v`);
   const message = "x".repeat(4_096 - 32 * 4);
@@ -334,7 +341,7 @@ test.concurrent("a version whose message and metadata are at their limits can be
 
 test.concurrent.each(["/site/whole", "/deep/a/b"])(
   "`delete --if-exists` fails for a file inside %s",
-  { tags: "extended" },
+  { tags: "full" },
   async (path) => {
     await succeed(sync(path, `inside-${path.length}`));
     expect(await run("delete", "-d", `${path}/page`, "--if-exists")).toMatchObject({
@@ -346,7 +353,7 @@ test.concurrent.each(["/site/whole", "/deep/a/b"])(
 );
 
 test.concurrent("`rollback --dry-run` mentions approvals only for a version that may need one", {
-  tags: "extended",
+  tags: "full",
 }, async () => {
   const deploy = (text: string) =>
     sync("/prod/back", text, "-i", bob.file, "--environment", "production", "--json");
@@ -389,7 +396,7 @@ test("the library has every command", async () => {
 });
 
 test("a deletion reaches a server that was down, and a rollback restores the path", {
-  tags: "extended",
+  tags: "full",
 }, async () => {
   await succeed(sync("/site/old", "old"));
   await rig.stop(3);
@@ -407,7 +414,7 @@ test("a deletion reaches a server that was down, and a rollback restores the pat
 });
 
 test("a conditional deployment on a deleted version is rejected without retries", {
-  tags: "extended",
+  tags: "full",
 }, async () => {
   const { image } = parseJsonResult(await succeed(sync("/site/gone", "gone", "--json")));
   await succeed(run("delete", "-d", "/site/gone"));
@@ -420,7 +427,7 @@ test("a conditional deployment on a deleted version is rejected without retries"
 });
 
 test("`status` and `doctor` name the server that has refused a deletion, and blame no other", {
-  tags: "extended",
+  tags: "full",
 }, async () => {
   await succeed(sync("/site/revoked", "revoked"));
   await rig.stop(3);
@@ -437,7 +444,7 @@ test("`status` and `doctor` name the server that has refused a deletion, and bla
   expect(pagesOf("/site/revoked")).toEqual([null, null, null]);
 });
 
-test("`rollback` restores a deleted path that one server still serves", { tags: "extended" }, async () => {
+test("`rollback` restores a deleted path that one server still serves", { tags: "full" }, async () => {
   for (const text of ["older", "newer"]) await succeed(sync("/site/split", text));
   await rig.stop(3);
   await succeed(rig.client(["delete", "-i", bob.file, "-d", "/site/split", rig.addressOf(1)]));

@@ -1,8 +1,4 @@
-/**
- * Tests what the commands print about expiries, retries and cancellations, on two real servers. Each test has its own path.
- *
- * @module-tag extended
- */
+/** Tests what the commands print about expiries, retries and cancellations, on two real servers. Each test has its own path. */
 import { rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";

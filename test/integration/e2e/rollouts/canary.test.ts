@@ -1,6 +1,9 @@
 /**
  * Canary rollouts on four real servers: the first server installs a version, and the others follow only after its hooks
  * succeed.
+ *
+ * @module-tag ci
+ * @module-tag slow
  */
 import { once } from "node:events";
 import { existsSync, readFileSync, rmSync, writeFileSync } from "node:fs";
@@ -63,7 +66,7 @@ beforeEach(async () => {
 });
 
 test("other servers wait until the canary's hook succeeds, and then install the version even if the client was killed", {
-  tags: "extended",
+  tags: "full",
 }, async () => {
   writeFileSync(rig.path("hold"), "");
   const client = rig.spawnClient(rig.signed("sync", ...syncArgs({ page: "new" }, "--canary", "1,all")));
@@ -78,7 +81,7 @@ test("other servers wait until the canary's hook succeeds, and then install the 
 });
 
 test("put-file waits for a running rollout, instead of deploying the canary version everywhere", {
-  tags: "extended",
+  tags: "full",
 }, async () => {
   writeFileSync(rig.path("hold"), "");
   const rollout = rig.sync(...syncArgs({ page: "unverified" }, "--canary", "1,all"));
@@ -130,7 +133,7 @@ test("rejects the pre-signed rollback once the rollout has completed", async () 
 });
 
 test("installs a version on no server when the canary's check hook rejects it", {
-  tags: "extended",
+  tags: "full",
 }, async () => {
   const ended = await rig.sync(...syncArgs({ page: "new", broken: "x" }, "--canary", "1,all"));
   expect(ended.status, ended.stderr).toBe(3);
@@ -147,7 +150,7 @@ test("installs a version on no server when the canary's check hook rejects it", 
 });
 
 test("exits with status 3 when the canary rejects the first version of a new path", {
-  tags: "extended",
+  tags: "full",
 }, async () => {
   const source = writeFileTree(rig.path("first"), { page: "new", broken: "x" });
   const ended = await rig.sync("--replace", `${source}:/site/first`, "--canary", "1,all", rig.addressOf(1));
@@ -156,7 +159,9 @@ test("exits with status 3 when the canary rejects the first version of a new pat
   expect(SERVERS.some((server) => existsSync(join(rig.rootOf(server), "first")))).toBe(false);
 });
 
-test("put-file refuses to spread the first version of a path after it failed on the canary", async () => {
+test("put-file refuses to spread the first version of a path after it failed on the canary", {
+  tags: "full",
+}, async () => {
   const source = writeFileTree(rig.path("lonely"), { awkward: "x" });
   const ended = await rig.sync("--replace", `${source}:/site/lonely`, "--canary", "1,all", rig.addressOf(1));
   expect(ended.status, ended.stderr).toBe(3);
@@ -206,9 +211,11 @@ test("`release stop` rolls back a rollout that has reached the canary, and `rele
   const release = (verb: string) =>
     rig.client([...rig.signed("release", verb, "-d", DEST), rig.addressOf(2)]);
   const pendingStop = release("stop");
+  // The client waits for the `after` hook of the restored version, which runs after the one that is held.
+  await until("the canary has rolled back", () => pageOn(1) !== "new");
+  rmSync(rig.path("hold"));
   const ended = await client;
   expect(ended, ended.stderr).toMatchObject({ status: 3, stderr: expect.stringContaining("taken_back") });
-  rmSync(rig.path("hold"));
   expect(await pendingStop).toMatchObject({ status: 0 });
   expect(SERVERS.map(pageOn)).toEqual(SERVERS.map(() => `before ${baselineCount}`));
   const retried = await release("retry");
@@ -216,7 +223,9 @@ test("`release stop` rolls back a rollout that has reached the canary, and `rele
   expect(SERVERS.map(pageOn)).toEqual(SERVERS.map(() => "new"));
 });
 
-test("`release stop` halts a path's first rollout, and names the canary that keeps the version", async () => {
+test("`release stop` halts a path's first rollout, and names the canary that keeps the version", {
+  tags: "full",
+}, async () => {
   writeFileSync(rig.path("hold"), "");
   const source = writeFileTree(rig.path("halted"), { page: "wrong" });
   const hasPath = (server: number): boolean => existsSync(join(rig.rootOf(server), "halted"));
@@ -237,7 +246,7 @@ test("`release stop` halts a path's first rollout, and names the canary that kee
 });
 
 test("`sync --canary` uploads nothing when a server does not support canary rollouts, and names that server", {
-  tags: "extended",
+  tags: "full",
 }, async () => {
   await rig.stop(3);
   await rig.start(3, "--disable-feature", "canary");

@@ -1,4 +1,9 @@
-/** Tests `history`, `diff` and `rollback` on real servers that retain old versions. */
+/**
+ * Tests `history`, `diff` and `rollback` on real servers that retain old versions.
+ *
+ * @module-tag ci
+ * @module-tag slow
+ */
 import { readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
@@ -86,7 +91,7 @@ test("rollback restores the previous version on every server, with newer modific
 });
 
 test("`rollback --to` restores an older version after the servers restart, and does nothing when given the current version", {
-  tags: "extended",
+  tags: "full",
 }, async () => {
   for (const server of SERVERS) await rig.stop(server);
   await Promise.all(SERVERS.map((server) => rig.start(server)));

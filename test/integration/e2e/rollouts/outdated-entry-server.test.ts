@@ -1,8 +1,4 @@
-/**
- * Runs commands through a server that is out of date because its check hook rejected the latest version.
- *
- * @module-tag extended
- */
+/** Runs commands through a server that is out of date because its check hook rejected the latest version. */
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";

@@ -29,7 +29,7 @@ async function restartWith(file: string, settings: string) {
   await rig.start(1);
 }
 
-describe("an undo", { tags: ["extended"] }, () => {
+describe("an undo", () => {
   beforeAll(async () => {
     await build();
     rig = await ClusterRig.create("127.0.208");

@@ -103,9 +103,7 @@ test("a release is one entry in the history, one kept version and one run of the
   expect(await history()).toEqual(images.slice(1).toReversed());
 });
 
-test("a rollback keeps the assets in both directions, also to an older release and after a restart", {
-  tags: "extended",
-}, async () => {
+test("a rollback keeps the assets in both directions, also to an older release and after a restart", async () => {
   const { deploy, state, history, run } = site("rollback");
   const [a, b, c] = [await deploy("a"), await deploy("b"), await deploy("c")];
   expect(await run("rollback")).toMatchObject({ status: 0 });
@@ -122,9 +120,7 @@ test("a rollback keeps the assets in both directions, also to an older release a
   expect((await history()).slice(1)).toEqual([c, b]);
 });
 
-test("the next deployment after the period removes the old files, and a rollback brings back only its own", {
-  tags: "extended",
-}, async () => {
+test("the next deployment after the period removes the old files, and a rollback brings back only its own", async () => {
   const { deploy, state, words, run } = site("expiry");
   await deploy("a");
   const b = await deploy("b");
@@ -141,9 +137,7 @@ test("the next deployment after the period removes the old files, and a rollback
   expect(state()).toBe("b: b d");
 });
 
-test("a failed canary and a rejected version leave the old pages live, with the assets of both", {
-  tags: "extended",
-}, async () => {
+test("a failed canary and a rejected version leave the old pages live, with the assets of both", async () => {
   const { deploy, state, words, run, history } = site("failures");
   await deploy("first");
   await deploy("good");
@@ -194,9 +188,7 @@ test("a failed canary and a rejected version leave the old pages live, with the 
   expect(state()).toBe("first: first good page unhealthy");
 });
 
-test("no server switches while one is missing the assets, and a second run completes the work of a killed client", {
-  tags: "extended",
-}, async () => {
+test("no server switches while one is missing the assets, and a second run completes the work of a killed client", async () => {
   const { deploy, state, stateOn, words, history } = site("killed");
   const a = await deploy("a");
   writeFileSync(rig.path("hook3.hold.killed"), "");
@@ -216,7 +208,7 @@ test("no server switches while one is missing the assets, and a second run compl
   expect(await history()).toEqual([b, a]);
 });
 
-test("`release stop` during the first step keeps the current release", { tags: "extended" }, async () => {
+test("`release stop` during the first step keeps the current release", async () => {
   const { deploy, state, stateOn, words, run } = site("stopped");
   await deploy("a");
   await deploy("b");
@@ -234,9 +226,7 @@ test("`release stop` during the first step keeps the current release", { tags: "
   expect(state()).toBe("a: a b");
 });
 
-test("a rollback succeeds even if the `check` hook now rejects the current files", {
-  tags: "extended",
-}, async () => {
+test("a rollback succeeds even if the `check` hook now rejects the current files", async () => {
   const { deploy, state, run } = site("emergency");
   await deploy("a");
   await deploy("strict", "--drop-retained");
@@ -247,9 +237,7 @@ test("a rollback succeeds even if the `check` hook now rejects the current files
   expect(state()).toBe("a: a");
 });
 
-test("concurrent deployments keep each other's assets, unless a later one supersedes them", {
-  tags: "extended",
-}, async () => {
+test("concurrent deployments keep each other's assets, unless a later one supersedes them", async () => {
   const { deploy, state, words } = site("concurrent");
   await deploy("a");
   const builds = ["b", "c", "d"];
@@ -264,7 +252,6 @@ test("concurrent deployments keep each other's assets, unless a later one supers
 
 test.each([1, 3])(
   "server %d does not block the next build after its `check` hook has rejected the current one",
-  { tags: "extended" },
   async (server) => {
     const { deploy, stateOn, state, words } = site(`outdated${server}`);
     await deploy("a");
@@ -281,9 +268,7 @@ test.each([1, 3])(
   },
 );
 
-test("a name with new content is reported, and a sync without the option suggests it", {
-  tags: "extended",
-}, async () => {
+test("a name with new content is reported, and a sync without the option suggests it", async () => {
   const { words, path } = site("names");
   const hashed = (hash: string, text: string) => sourceOf("a", { [`assets/index-${hash}.js`]: text });
   await rig.client(words(hashed("Bx3k_a9Q", "one")));
@@ -304,9 +289,7 @@ test("a name with new content is reported, and a sync without the option suggest
   expect(existsSync(join(rig.rootOf(3), "names/.ciruela-retain"))).toBe(false);
 });
 
-test("the library retains files, and a change to one file is a release of its own", {
-  tags: "extended",
-}, async () => {
+test("the library retains files, and a change to one file is a release of its own", async () => {
   const { state, path, history } = site("library");
   for (const [name, value] of Object.entries(rig.environment())) vi.stubEnv(name, value);
   const library = createRequire(import.meta.url)("ciruela") as typeof api;
@@ -332,9 +315,7 @@ test("the library retains files, and a change to one file is a release of its ow
   vi.unstubAllEnvs();
 });
 
-test("a server that was down catches up with the retained files", {
-  tags: "extended",
-}, async () => {
+test("a server that was down catches up with the retained files", async () => {
   const { deploy, state } = site("returning");
   await deploy("a");
   await rig.stop(3);
@@ -366,9 +347,7 @@ test("no file of a revoked key is retained", async () => {
   expect(state()).toBe("trusted: trusted");
 });
 
-test("a build replaces a page that is damaged on every server, and retains the assets", {
-  tags: "extended",
-}, async () => {
+test("a build replaces a page that is damaged on every server, and retains the assets", async () => {
   const { deploy, state, words, run } = site("damaged");
   await deploy("a");
   // The servers would repair the page from another test's path if that had the same content.
@@ -385,9 +364,7 @@ test("a build replaces a page that is damaged on every server, and retains the a
   expect((await run("rollback")).stderr).toContain("this rollback only cancels it");
 });
 
-test("a file that is deleted on every server costs neither the assets nor the current build", {
-  tags: "extended",
-}, async () => {
+test("a file that is deleted on every server costs neither the assets nor the current build", async () => {
   const { deploy, state, words } = site("incomplete");
   await deploy("a");
   expect((await rig.client(words(sourceOf("b", { "robots.txt": "in no other file" })))).status).toBe(0);

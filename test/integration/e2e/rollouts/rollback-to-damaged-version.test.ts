@@ -1,8 +1,4 @@
-/**
- * A single real server rolls back to a retained version that another process has modified.
- *
- * @module-tag extended
- */
+/** A single real server rolls back to a retained version that another process has modified. */
 import { execFileSync } from "node:child_process";
 import { readdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";

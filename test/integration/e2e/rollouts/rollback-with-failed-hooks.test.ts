@@ -1,8 +1,4 @@
-/**
- * Tests `history`, `diff`, `rollback` and `release` on a real server where the `after` hook fails for some versions.
- *
- * @module-tag extended
- */
+/** Tests `history`, `diff`, `rollback` and `release` on a real server where the `after` hook fails for some versions. */
 import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";

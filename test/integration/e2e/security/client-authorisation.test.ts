@@ -1,6 +1,9 @@
 /**
  * Runs every client command against a closed cluster, to check which keys may read or upload and how the client reports
  * a denial.
+ *
+ * @module-tag ci
+ * @module-tag slow
  */
 import { spawnSync } from "node:child_process";
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
@@ -82,7 +85,7 @@ test("the first upload to a closed cluster prints the cluster's key fingerprint 
 });
 
 test("every read and edit command succeeds with a key that has access to only one base directory", {
-  tags: "extended",
+  tags: "full",
 }, async () => {
   const text = async (...args: readonly [string, ...string[]]): Promise<string> => {
     const ended = await runAs(team, ...args);
@@ -116,7 +119,7 @@ test("every read and edit command succeeds with a key that has access to only on
 
 test.each(["all", "2"])(
   "--confirm %s fails immediately when the key has no read access",
-  { tags: "extended" },
+  { tags: "full" },
   async (count) => {
     const upload = ["--json", "-t", "25s", "--replace", `${rig.path("source")}:/secret/${count}`] as const;
     const ended = await runAs(team, "sync", "--confirm", count, ...upload);
@@ -129,7 +132,7 @@ test.each(["all", "2"])(
 );
 
 test("`approve` without read access does not claim that the path has no live version", {
-  tags: "extended",
+  tags: "full",
 }, async () => {
   await runAs(team, "sync", "--replace", `${rig.path("source")}:/secret/a`);
   const { status, stderr } = await runAs(team, "approve", "-d", "/secret/a", "--version", "0".repeat(64));
@@ -165,7 +168,7 @@ test("with enforce-download-keys, an upload key cannot read and a download key c
 });
 
 test("the client reports a server that denies it access as refused, not as unresponsive or unconfigured", {
-  tags: "extended",
+  tags: "full",
 }, async () => {
   const source = rig.path("source");
   const upload = await rig.sync("--replace", `${source}:/pay/a`, entry);
@@ -233,7 +236,7 @@ test("a closed server returns key_not_allowed and no other details to a client w
 });
 
 test("prints the cause once in a terminal when the key is rejected, and that nothing was deployed", {
-  tags: "extended",
+  tags: "full",
 }, async () => {
   const source = rig.path("source");
   const commands = [["sync", "--replace", `${source}:/site/b`], ["rollback", "-d", "/site/a"], ["status"]];
@@ -251,7 +254,7 @@ test("prints the cause once in a terminal when the key is rejected, and that not
   ]);
 });
 
-test("put-file ends with the outcome when the key is rejected", { tags: "extended" }, async () => {
+test("put-file ends with the outcome when the key is rejected", { tags: "full" }, async () => {
   const args = ["-d", "/site/a", "-f", "/a.txt", "--source", rig.path("source/a.txt")];
   expect((await runAs(unknownKey, "put-file", ...args)).stderr).toMatch(
     /\nerror: nothing was deployed: a server is running, but accepts none of your keys\n$/,
@@ -259,7 +262,7 @@ test("put-file ends with the outcome when the key is rejected", { tags: "extende
 });
 
 test("reports a missing key once in a terminal, and that nothing was deployed", {
-  tags: "extended",
+  tags: "full",
 }, async () => {
   const args = ["sync", "--replace", `${rig.path("source")}:/site/b`, entry];
   const { status, stdout } = await collectOutput(rig.spawnAtTerminal(args, { TERM: "xterm" }));
@@ -271,7 +274,7 @@ test("reports a missing key once in a terminal, and that nothing was deployed", 
 
 test.runIf(existsSync("/dev/fuse") && process.geteuid?.() === 0)(
   "a mount can read from and upload to a closed cluster, even after the mount process was killed",
-  { tags: "extended" },
+  { tags: "full" },
   async () => {
     const source = writeFileTree(rig.path("mounted-source"), { "a.txt": "first", "b.txt": "second" });
     expect(await rig.sync("--replace", `${source}:/site/mounted`, entry)).toMatchObject({ status: 0 });
@@ -296,7 +299,7 @@ test.runIf(existsSync("/dev/fuse") && process.geteuid?.() === 0)(
 
 test.runIf(existsSync("/dev/fuse") && process.geteuid?.() === 0)(
   "mount and watch report a revoked key, and mount discard still drops local changes",
-  { tags: "extended" },
+  { tags: "full" },
   async () => {
     const mountPoint = rig.path("left");
     const watch = rig.spawnClient(["watch", "-i", revokedKey.file, "-d", "/site/a", entry]);
@@ -381,7 +384,7 @@ test("the client rejects a server whose cluster key differs from the one in know
 });
 
 test("uploads succeed during a cluster key rotation, even if the client has not learnt the new key yet", {
-  tags: "extended",
+  tags: "full",
 }, async () => {
   const steps = [
     [TEST_CLUSTER_KEY, OTHER_CLUSTER_KEY],

@@ -1,4 +1,9 @@
-/** Real servers in closed mode: peers authenticate each other, and unlisted hosts and eavesdroppers learn nothing. */
+/**
+ * Real servers in closed mode: peers authenticate each other, and unlisted hosts and eavesdroppers learn nothing.
+ *
+ * @module-tag ci
+ * @module-tag slow
+ */
 import { createSocket } from "node:dgram";
 import { existsSync } from "node:fs";
 import { connect, createServer } from "node:net";

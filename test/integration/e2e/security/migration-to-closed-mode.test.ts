@@ -1,8 +1,6 @@
 /**
  * Follows `docs/reference/by-hand.md` on five servers under continuous uploads: from open to closed mode, then through a key
  * rotation.
- *
- * @module-tag extended
  */
 import { copyFileSync, existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";

@@ -1,8 +1,6 @@
 /**
  * Misconfigures servers of a closed cluster, and checks that the affected server or its peers report each mistake
  * together with a remedy.
- *
- * @module-tag extended
  */
 import { chmodSync, writeFileSync } from "node:fs";
 import { join } from "node:path";

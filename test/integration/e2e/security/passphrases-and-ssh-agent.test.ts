@@ -1,8 +1,6 @@
 /**
  * Authentication with keys that are protected by a passphrase or held by ssh-agent. The client must prompt once per
  * key, and only if the server requires authentication.
- *
- * @module-tag extended
  */
 import { execFileSync, spawn, type ChildProcess } from "node:child_process";
 import { chmodSync, existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";

@@ -78,9 +78,7 @@ test("a relaying server never authenticates with its own cluster key on behalf o
   expect((await fetchSecurePage(rig.addressOf(2), rig.port, delegated)).status).toBe(404);
 });
 
-test("a server that refuses the key fails a majority with one error, whose advice works", {
-  tags: "extended",
-}, async () => {
+test("a server that refuses the key fails a majority with one error, whose advice works", async () => {
   const upload = `${writeFileTree(rig.path("refused"), { file: "new" })}:/site/refused`;
   const sync = (confirm: string) =>
     client(userKey, "sync", "--concise", "--confirm", confirm, "--replace", upload);
@@ -94,9 +92,7 @@ test("a server that refuses the key fails a majority with one error, whose advic
   expect(await sync("2")).toMatchObject({ status: 0 });
 });
 
-test("conditional changes through a port forward and another host of its cluster do not supersede themselves", {
-  tags: "extended",
-}, async () => {
+test("conditional changes through a port forward and another host of its cluster do not supersede themselves", async () => {
   const run = async (command: string, ...more: readonly string[]) => {
     const args = [command, "--json", "-i", rig.keyFile, "--cluster", TEST_CLUSTER_KEY.id, ...more];
     const ended = await rig.client([...args, rig.addressOf(2), tunnel.address], {

@@ -76,7 +76,7 @@ test("rejects a replayed old upload after the state file is corrupted, and repor
   expect([servedContent(), await problems()]).toEqual(["new", []]);
 });
 
-test("restores a corrupted state file from a peer", { tags: "extended" }, async () => {
+test("restores a corrupted state file from a peer", async () => {
   for (const each of [2, 3]) rig.configure(each, [2, 3]);
   await Promise.all([rig.start(2), rig.start(3)]);
   await publish("kept", 2);

@@ -106,9 +106,7 @@ test.each(["rollback", "release retry --to IMAGE"])(
   },
 );
 
-test("with --trusted-keys, `history` and `diff` report that the current version has an untrusted signer, and `rollback` can replace it", {
-  tags: "extended",
-}, async () => {
+test("with --trusted-keys, `history` and `diff` report that the current version has an untrusted signer, and `rollback` can replace it", async () => {
   await uploadBy(rig.key);
   const [image, price] = [
     String(parseJsonRows(await run("ls", "--json"))[0]?.["image"]),
@@ -138,9 +136,7 @@ test("`sync --canary` fails with --trusted-keys, and only warns without it, when
   });
 });
 
-test("the unknown-signer warning stops once the suggested line is added to trusted_keys, but not if the line is malformed", {
-  tags: "extended",
-}, async () => {
+test("the unknown-signer warning stops once the suggested line is added to trusted_keys, but not if the line is malformed", async () => {
   writeFileSync(file, other.publicLine);
   expect((await run("ls")).stderr).toMatch(
     /trusted_keys:1:1: the line does not start[^]*by an untrusted key \(mallory, SHA256:/,
@@ -183,9 +179,7 @@ async function editAtTerminal(
   return { status: await ended, output };
 }
 
-test("edit prompts about a new signer before opening the editor, and remembers the answer", {
-  tags: "extended",
-}, async () => {
+test("edit prompts about a new signer before opening the editor, and remembers the answer", async () => {
   const declined = await editAtTerminal("n");
   expect(declined).toMatchObject({ status: 1, output: expect.stringContaining(untrustedKeyMessage()) });
   expect([declined.output.includes("Upload it"), existsSync(file), servedFile("readme")]).toEqual([
@@ -235,7 +229,6 @@ describe.runIf(canMount)("mount commit", () => {
 
 test.each(["ls", "history", PUT])(
   "%s explains that a key in --trusted-keys is ignored because a newline is missing before it",
-  { tags: "extended" },
   async (command) => {
     const keys = writeFileTree(rig.path("joined"), { keys: rig.publicKey.trim() + other.publicLine });
     const ended = await run(command, "--trusted-keys", `${keys}/keys`);
@@ -245,7 +238,7 @@ test.each(["ls", "history", PUT])(
   },
 );
 
-test("`rollback --to` names the other path at which an image is deployed", { tags: "extended" }, async () => {
+test("`rollback --to` names the other path at which an image is deployed", async () => {
   const source = writeFileTree(rig.path("other"), { page: "other" });
   expect(await rig.sync("--replace", `${source}:/site/other`, rig.addressOf(1))).toMatchObject({ status: 0 });
   const [listed] = parseJsonRows(await rig.client(["ls", "--json", "-d", "/site/other", rig.addressOf(1)]));

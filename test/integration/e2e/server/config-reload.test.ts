@@ -105,9 +105,7 @@ test("a reload keeps the old configuration when one file is invalid, and reports
   expect(await problemsOf(3)).toEqual([]);
 });
 
-test("a reload that removes a base directory aborts its download, notifies the client and deletes the stage", {
-  tags: "extended",
-}, async () => {
+test("a reload that removes a base directory aborts its download, notifies the client and deletes the stage", async () => {
   rig.configure(4, [4]);
   addLateDirectory(4);
   await rig.start(4);
@@ -125,9 +123,7 @@ test("a reload that removes a base directory aborts its download, notifies the c
   expect(rig.logOf(4)).toContain('"reason":"no_config"');
 });
 
-test("starts when a configured upload key is missing, and reports a problem until the key file exists", {
-  tags: "extended",
-}, async () => {
+test("starts when a configured upload key is missing, and reports a problem until the key file exists", async () => {
   rig.configure(5, [5], { site: { more: "upload-keys: [robot]\n" } });
   await rig.start(5);
   await until("the missing key is reported", async () => (await problemsOf(5)).length === 1);
@@ -152,9 +148,7 @@ test("starts when a configured upload key is missing, and reports a problem unti
   expect((await check()).status).toBe(0);
 });
 
-test("keeps its images, peers and keys when the configuration directory disappears", {
-  tags: "extended",
-}, async () => {
+test("keeps its images, peers and keys when the configuration directory disappears", async () => {
   rig.configure(6, [6]);
   await rig.start(6);
   const upload = (name: string) => rig.sync("--replace", `${createSource(name)}:/site/x`, rig.addressOf(6));

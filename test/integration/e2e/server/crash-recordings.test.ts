@@ -83,9 +83,7 @@ function expectNoSecrets(content: string): void {
   expect(content).not.toContain(publicKeyOf(rig).toString("hex"));
 }
 
-test("a crashed server writes a recording that reproduces the same crash on another machine", {
-  tags: "extended",
-}, async () => {
+test("a crashed server writes a recording that reproduces the same crash on another machine", async () => {
   const mutantServer = await buildMutantServer(rig.path("planted"), MUTANT);
   for (const each of [1, 2, 3]) rig.configure(each, [1, 2, 3]);
   await Promise.all([rig.start(1), rig.start(2)]);
@@ -132,7 +130,7 @@ test("a crashed server writes a recording that reproduces the same crash on anot
   expectNoSecrets(content);
 });
 
-test("writes a recording on SIGUSR2 and keeps only the newest three", { tags: "extended" }, async () => {
+test("writes a recording on SIGUSR2 and keeps only the newest three", async () => {
   const before = existsSync(rig.path("server-1/db/recordings")) ? recordingsOf(1) : [];
   expect(before).toEqual([]);
   const written = (): number => rig.logOf(1).split('"event":"recorded"').length - 1;
@@ -149,7 +147,7 @@ test("writes a recording on SIGUSR2 and keeps only the newest three", { tags: "e
   expect(replayed.stdout).toContain("The server did not crash.");
 });
 
-test("keeps running when the recordings directory cannot be written", { tags: "extended" }, async () => {
+test("keeps running when the recordings directory cannot be written", async () => {
   const directory = rig.path("server-2/db/recordings");
   writeFileSync(directory, "not a directory");
   process.kill(rig.pidOf(2), "SIGUSR2");
@@ -173,6 +171,6 @@ test("--record captures a run without secrets, and refuses to overwrite a file t
   expect(readFileSync(notes, "utf8")).toBe("mine");
 });
 
-test("the simulator replays the run that --record captured", { tags: "extended" }, async () => {
+test("the simulator replays the run that --record captured", async () => {
   expect(await runSimulator("replay", rig.path("run"))).toMatchObject({ status: 0 });
 });

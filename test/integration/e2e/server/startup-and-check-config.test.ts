@@ -89,9 +89,7 @@ describe("validation at startup", () => {
     },
   );
 
-  test("the server exits with status 64 for an invalid option and 78 for a missing database directory", {
-    tags: "extended",
-  }, async () => {
+  test("the server exits with status 64 for an invalid option and 78 for a missing database directory", async () => {
     rig.configure(9, [9]);
     expect(await run(9, ["--colour"])).toMatchObject({
       status: 64,
@@ -107,7 +105,6 @@ describe("validation at startup", () => {
 
   test.each(["", "signatures", "signatures/site", "lock"])(
     "exits with status 78 when a path in the database (/%s) is not writable",
-    { tags: "extended" },
     async (relativePath) => {
       rig.configure(9, [9]);
       const db = rig.path("server-9/db");
@@ -124,7 +121,7 @@ describe("validation at startup", () => {
     },
   );
 
-  test("points out a misnamed key file when the cluster key is missing", { tags: "extended" }, async () => {
+  test("points out a misnamed key file when the cluster key is missing", async () => {
     rig.configure(7, [7]);
     writeFileSync(join(rig.configOf(7), "server.yaml"), "mode: closed\n");
     writeFileSync(join(rig.configOf(7), "cluster.key.txt"), "");
@@ -147,9 +144,7 @@ describe("validation at startup", () => {
     }
   });
 
-  test("--check-config validates the configuration when the user cannot access the database", {
-    tags: "extended",
-  }, async () => {
+  test("--check-config validates the configuration when the user cannot access the database", async () => {
     rig.configure(9, [9]);
     chmodSync(rig.dbOf(9), 0);
     const ended = await run(9, ["--check-config"], withoutRootPrivileges());
@@ -195,9 +190,7 @@ describe("validation at startup", () => {
     rmSync(join(config, "keys"), { recursive: true });
   });
 
-  test("--check-config warns but succeeds when a key file has an invalid line and the database directory is missing", {
-    tags: "extended",
-  }, async () => {
+  test("--check-config warns but succeeds when a key file has an invalid line and the database directory is missing", async () => {
     rig.configure(9, [9]);
     const master = rig.path("server-9/config/master.key");
     writeFileSync(master, `${rig.publicKey}\necdsa-sha2-nistp256 AAAA\n`);
@@ -214,9 +207,7 @@ describe("validation at startup", () => {
     await rig.stop(9);
   });
 
-  test("--check-config warns but succeeds when the TLS certificate file is missing", {
-    tags: "extended",
-  }, async () => {
+  test("--check-config warns but succeeds when the TLS certificate file is missing", async () => {
     rig.configure(9, [9]);
     const config = rig.path("server-9/config");
     configureClosedMode(config);
@@ -231,9 +222,7 @@ describe("validation at startup", () => {
     expect(stdout).toMatch(/: starts, but: own\.pem: no such file; own-key\.pem: no such file/);
   });
 
-  test("--check-config warns about a base directory that no key may upload to", {
-    tags: "extended",
-  }, async () => {
+  test("--check-config warns about a base directory that no key may upload to", async () => {
     rig.configure(9, [9]);
     const master = rig.path("server-9/config/master.key");
     writeFileSync(master, "");
@@ -244,9 +233,7 @@ describe("validation at startup", () => {
     });
   });
 
-  test("--check-config warns about IPv6 peers when the server listens on an IPv4 address", {
-    tags: "extended",
-  }, async () => {
+  test("--check-config warns about IPv6 peers when the server listens on an IPv4 address", async () => {
     rig.configure(9, [9]);
     const file = rig.path("server-9/config/peers.txt");
     appendFileSync(file, "[::1]:24783\nfd00::2\n");
@@ -259,9 +246,7 @@ describe("validation at startup", () => {
     expect([both.status, both.stderr]).toEqual([0, expect.not.stringContaining("cannot reach")]);
   });
 
-  test("--check-config leaves expired keys out of the number of master keys that it prints", {
-    tags: "extended",
-  }, async () => {
+  test("--check-config leaves expired keys out of the number of master keys that it prints", async () => {
     rig.configure(9, [9]);
     const [later, past] = ["20990101Z", "20010101Z"].map(
       (date) => `expiry-time="${date}" ${newKeyPair("test").public}\n`,
@@ -297,7 +282,7 @@ describe("validation at startup", () => {
     expect([status, stderr]).toEqual([78, expect.stringContaining("is inside the database directory")]);
   });
 
-  test("--check-config reports an invalid line in a keep list", { tags: "extended" }, async () => {
+  test("--check-config reports an invalid line in a keep list", async () => {
     rig.configure(9, [9]);
     const list = rig.path("server-9/keep.txt");
     writeFileSync(list, "v1\nthe old one/v2\n");
@@ -311,9 +296,7 @@ describe("validation at startup", () => {
     });
   });
 
-  test("--check-config warns about each hook in server.yaml that cannot be started", {
-    tags: "extended",
-  }, async () => {
+  test("--check-config warns about each hook in server.yaml that cannot be started", async () => {
     rig.configure(9, [9]);
     const file = rig.path("server-9/config/server.yaml");
     const good = rig.script("exit 0");
@@ -350,9 +333,7 @@ directories:
     ]);
   });
 
-  test("--check-config reports a missing image directory and the file that configures it", {
-    tags: "extended",
-  }, async () => {
+  test("--check-config reports a missing image directory and the file that configures it", async () => {
     rig.configure(9, [9]);
     rmSync(rig.rootOf(9), { recursive: true });
     expect(await run(9, ["--check-config"])).toMatchObject({
@@ -368,9 +349,7 @@ directories:
   });
 });
 
-test("the server checks upload timestamps against a clock shifted by the --override-clock file, and rereads that file when it changes", {
-  tags: "extended",
-}, async () => {
+test("the server checks upload timestamps against a clock shifted by the --override-clock file, and rereads that file when it changes", async () => {
   rig.configure(5, [5]);
   const file = rig.path("offset");
   writeFileSync(file, "yesterday");
@@ -394,7 +373,7 @@ test("the server checks upload timestamps against a clock shifted by the --overr
   await rig.stop(5);
 });
 
-test("the server starts with a limit of only 48 file descriptors", { tags: "extended" }, async () => {
+test("the server starts with a limit of only 48 file descriptors", async () => {
   rig.configure(7, [7]);
   const shellScript = 'ulimit -n 48; node=$1; shift 2; exec "$node" "$0" "$@"';
   await rig.startUnder(["sh", "-c", shellScript, SERVER_PROGRAM], 7);

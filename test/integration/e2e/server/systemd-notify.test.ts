@@ -87,9 +87,7 @@ test("notifies systemd of startup, status, reload and shutdown, and pings the wa
   manager.close();
 });
 
-test("the server starts even when NOTIFY_SOCKET names a socket that does not exist", {
-  tags: "extended",
-}, async () => {
+test("the server starts even when NOTIFY_SOCKET names a socket that does not exist", async () => {
   rig.configure(2, [2]);
   await rig.startUnder(["env", `NOTIFY_SOCKET=${rig.path("nowhere")}`], 2);
   expect(await rig.stop(2)).toBe(0);

@@ -1,6 +1,9 @@
 /**
  * At startup, a server detects whether its previous run shut down cleanly, and whether the clock has gone back since
  * then.
+ *
+ * @module-tag ci
+ * @module-tag slow
  */
 import { existsSync, mkdirSync, writeFileSync } from "node:fs";
 import { afterAll, beforeAll, expect, test } from "vitest";
@@ -50,7 +53,7 @@ test("a server scrubs its images immediately at startup when the previous run le
 });
 
 test("reports a problem when the clock is earlier than it was during the previous run", {
-  tags: "extended",
+  tags: "full",
 }, async () => {
   const file = rig.path("offset");
   writeFileSync(file, String(3_600_000));

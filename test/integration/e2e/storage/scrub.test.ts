@@ -67,9 +67,7 @@ const countLogLines = (server: number, text: string): number =>
     .split("\n")
     .filter((line) => line.includes(text)).length;
 
-test("a scrub reports and repairs two images when a bit flips in a file that is hard-linked into both", {
-  tags: "extended",
-}, async () => {
+test("a scrub reports and repairs two images when a bit flips in a file that is hard-linked into both", async () => {
   expect(inodeOf(2, "v1/big")).toBe(inodeOf(2, "v2/big"));
   await rig.stop(1);
   flipBit(fileOf(2, "v1/big"), 70_000);
@@ -89,9 +87,7 @@ test("a scrub reports and repairs two images when a bit flips in a file that is 
   expect(countLogLines(2, "image_damaged")).toBe(2);
 });
 
-test("a scrub reports a corrupted index and repairs it from a peer, so that the image can be served again", {
-  tags: "extended",
-}, async () => {
+test("a scrub reports a corrupted index and repairs it from a peer, so that the image can be served again", async () => {
   await rig.stop(1);
   const [corruptedIndex, validIndex] = [findIndexFile(2, "more"), readFileSync(findIndexFile(1, "more"))];
   flipBit(corruptedIndex, 100);
@@ -119,7 +115,7 @@ test("a scrub reports a corrupted index and repairs it from a peer, so that the 
   await rig.stop(3);
 });
 
-test("re-uploading a damaged image repairs it before the client exits", { tags: "extended" }, async () => {
+test("re-uploading a damaged image repairs it before the client exits", async () => {
   flipBit(fileOf(2, "v1/sub/small"), 0);
   await until("the damage is reported", async () =>
     (await problemsOf(2)).some(({ about }) => about === "damage of /site/v1"),

@@ -1,8 +1,6 @@
 /**
  * Checks that a real server builds each new version of a large image from a spare tree, which is a replaced version
  * that it recycles.
- *
- * @module-tag extended
  */
 import { existsSync, readdirSync, statSync, writeFileSync } from "node:fs";
 import { afterAll, beforeAll, expect, test } from "vitest";

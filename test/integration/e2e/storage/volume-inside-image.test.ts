@@ -1,8 +1,6 @@
 /**
  * Tests a real server when the operator has mounted a volume inside a deployed image. The server must never delete the
  * volume's files.
- *
- * @module-tag extended
  */
 import { mkdirSync, readdirSync, writeFileSync } from "node:fs";
 import { expect, onTestFinished, test } from "vitest";

@@ -1,6 +1,9 @@
 /**
  * Tests `sync --replace`: unchanged files keep their inodes, only changed data is transferred, and readers always see a
  * single version.
+ *
+ * @module-tag ci
+ * @module-tag slow
  */
 import {
   closeSync,
@@ -132,7 +135,7 @@ const UPLOAD_OPTIONS = {
 };
 
 test("during repeated replaces, a reader never sees two versions through one open directory and never finds a file missing", {
-  tags: "extended",
+  tags: "full",
 }, async () => {
   const source = rig.path("versions");
   const write = (version: number) => {

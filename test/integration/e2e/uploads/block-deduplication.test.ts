@@ -1,8 +1,4 @@
-/**
- * Checks that servers do not download content that they already have, even if it has moved to another offset or file.
- *
- * @module-tag extended
- */
+/** Checks that servers do not download content that they already have, even if it has moved to another offset or file. */
 import { linkSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";

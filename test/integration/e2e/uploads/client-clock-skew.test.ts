@@ -1,8 +1,6 @@
 /**
  * Tests a client whose clock is behind the timestamp of the current version. Its change must still win, and it must
  * print a warning.
- *
- * @module-tag extended
  */
 import { readFileSync, writeFileSync } from "node:fs";
 import { afterAll, beforeAll, expect, test } from "vitest";

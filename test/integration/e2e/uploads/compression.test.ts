@@ -42,9 +42,7 @@ async function trafficOf(args: readonly string[]): Promise<number> {
   return relay.counted.sent + relay.counted.received - before;
 }
 
-test("sync and get compress text, and a server without the feature receives the same files", {
-  tags: "extended",
-}, async () => {
+test("sync and get compress text, and a server without the feature receives the same files", async () => {
   const source = writePages("pages");
   expect(await trafficOf(rig.signed("sync", "--replace", `${source}:/site/a`))).toBeLessThan(TOTAL_BYTES / 4);
   await until("both servers have it", () =>

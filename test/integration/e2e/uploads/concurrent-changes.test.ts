@@ -54,7 +54,6 @@ test.each([
   ["confirmed", "--redo 3 --confirm all"],
 ])(
   "`patch` succeeds without applying its change twice when another client deploys on top of it before it exits (%s)",
-  { tags: "extended" },
   async (name, more) => {
     await uploadInitialVersion(name);
     blockHooks();
@@ -72,9 +71,7 @@ test.each([
   },
 );
 
-test("`put-file --redo` does not re-add a file that reached all servers and was then removed by another client", {
-  tags: "extended",
-}, async () => {
+test("`put-file --redo` does not re-add a file that reached all servers and was then removed by another client", async () => {
   await uploadInitialVersion("removed");
   blockHooks();
   const first = change("put-file", "removed", `-s ${rig.path("new")} -f /first --redo 3`);
@@ -89,9 +86,7 @@ test("`put-file --redo` does not re-add a file that reached all servers and was 
   expect(existsSync(at(1, "removed", "first"))).toBe(false);
 });
 
-test("the `after` hook's change list includes the changes of versions that arrived while an earlier run of the hook was busy", {
-  tags: "extended",
-}, async () => {
+test("the `after` hook's change list includes the changes of versions that arrived while an earlier run of the hook was busy", async () => {
   await uploadInitialVersion("skipped");
   const hookInputFile = `${at(1, "skipped")}.changes`;
   blockHooks();
@@ -119,9 +114,7 @@ test("`patch` waits for a slow `after` hook and exits with status 75 when the ho
   expect(await patched).toMatchObject({ status: 75, stderr: expect.stringContaining("`after`") });
 });
 
-test("a patch succeeds with two of three servers running, and fails with only one", {
-  tags: "extended",
-}, async () => {
+test("a patch succeeds with two of three servers running, and fails with only one", async () => {
   await uploadInitialVersion("few");
   await rig.stop(3);
   expect(await change("patch", "few", put("two"))).toMatchObject({ status: 0 });

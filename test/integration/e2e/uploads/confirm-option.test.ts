@@ -42,9 +42,7 @@ test("sync, put-file and patch exit with status 0 once all three servers have co
   expect(confirmedBy(patched)).toEqual(addresses(1, 2, 3));
 });
 
-test("--confirm all waits for a dead server to restart, while 2 and majority succeed and name it", {
-  tags: "extended",
-}, async () => {
+test("--confirm all waits for a dead server to restart, while 2 and majority succeed and name it", async () => {
   await until("server 1 knows server 3", async () =>
     Object.keys((await rig.page(1, "/peers/")) as object).includes("3".padStart(32, "0")),
   );

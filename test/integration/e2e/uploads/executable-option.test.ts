@@ -1,8 +1,4 @@
-/**
- * Tests `sync --executable` together with the scan cache, which must keep describing the local files.
- *
- * @module-tag extended
- */
+/** Tests `sync --executable` together with the scan cache, which must keep describing the local files. */
 import { existsSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";

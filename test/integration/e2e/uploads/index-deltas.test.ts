@@ -63,9 +63,7 @@ async function changeOneFile(command: "sync" | "put-file", ...globalOptions: rea
   return { sent: relay.counted.sent - sent, received: relay.counted.received - received };
 }
 
-test("sync sends an index delta, or the whole index when the feature is disabled", {
-  tags: "extended",
-}, async () => {
+test("sync sends an index delta, or the whole index when the feature is disabled", async () => {
   expect((await changeOneFile("sync")).sent).toBeLessThan(INDEX_BYTES / 5);
   expect((await changeOneFile("sync", "--disable-feature", "index-differences")).sent).toBeGreaterThan(
     INDEX_BYTES,

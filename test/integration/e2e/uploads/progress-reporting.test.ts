@@ -31,9 +31,7 @@ const syncArgs = (path: string, ...more: readonly string[]) => [
   rig.addressOf(1),
 ];
 
-test("prints an increasing percentage in progress lines that contain no control characters", {
-  tags: "extended",
-}, async () => {
+test("prints an increasing percentage in progress lines that contain no control characters", async () => {
   const { status, stderr } = await rig.client(syncArgs("/site/lines", "--print-progress", "1s"));
   expect(status, stderr).toBe(0);
   const percentMatches = [
@@ -59,9 +57,7 @@ test("includes the combined percentage of all servers in JSON progress events", 
   expect(output.filter((percent) => percent !== null && percent > 0 && percent <= 100)).not.toEqual([]);
 });
 
-test("`sync` lists the servers that are still missing the image, with their progress, when it receives SIGTERM", {
-  tags: "extended",
-}, async () => {
+test("`sync` lists the servers that are still missing the image, with their progress, when it receives SIGTERM", async () => {
   writeFileSync(`${source}/d`, randomBytes(20 * MEGABYTE));
   const client = rig.spawnClient(syncArgs("/site/ended", "--print-progress", "1s"));
   let output = "";

@@ -1,8 +1,6 @@
 /**
  * Checks that the current version stays readable and editable while the upload of a newer version is stalled or has
  * been killed.
- *
- * @module-tag extended
  */
 import type { ChildProcess } from "node:child_process";
 import { randomBytes } from "node:crypto";

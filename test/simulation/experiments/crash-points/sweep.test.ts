@@ -1,6 +1,8 @@
 /**
  * Tests the crash-point sweep: it must visit every crash point and every disk state that a power cut can leave, and it
  * must detect storage bugs.
+ *
+ * @module-tag slow
  */
 import { describe, expect, test } from "vitest";
 import type { FileName, Handle } from "../../../../kernel/storage/io/syscall-types.ts";

@@ -1,4 +1,8 @@
-/** Runs the client as a real process against real servers, and checks its output and exit status. */
+/**
+ * Runs the client as a real process against real servers, and checks its output and exit status.
+ *
+ * @module-tag full
+ */
 import { execFileSync, spawnSync } from "node:child_process";
 import {
   existsSync,
@@ -72,9 +76,7 @@ test("prints help and the version to stdout, and a hint to stderr when no comman
   expect(none).toMatchObject({ status: 0, stdout: "", stderr: expect.stringContaining("--help") });
 });
 
-test("the client prints one error line and exits without connecting when its arguments are invalid", {
-  tags: "extended",
-}, async () => {
+test("the client prints one error line and exits without connecting when its arguments are invalid", async () => {
   const { server, port, count } = await startCountingListener();
   const key = newKey("some-key").file;
   const to = `127.0.0.1:${port}`;
@@ -208,16 +210,14 @@ test("`sync` exits with status 3 and prints the rejection reason when all server
   expect(weak, weak.stderr).toMatchObject({ status: 0, stdout: "" });
 });
 
-test("`sync` tells the user to create the base directory when it is missing on the servers", {
-  tags: "extended",
-}, async () => {
+test("`sync` tells the user to create the base directory when it is missing on the servers", async () => {
   for (const each of [1, 2]) rmSync(rig.rootOf(each, "lost"), { recursive: true });
   const run = await rig.sync("--replace", `${source}:/lost/x`, host);
   expect(run.status).toBe(3);
   expect(run.stderr).toMatch(/ by \S+: missing: the base directory does not exist on the server; create it/);
 });
 
-test("`sync` fails quickly and names the servers when none is reachable", { tags: "extended" }, async () => {
+test("`sync` fails quickly and names the servers when none is reachable", async () => {
   const run = await runClient([
     "--port",
     "1",
@@ -243,9 +243,7 @@ test("`sync` with two uploads completes one when the other fails, and reports a 
   ]);
 });
 
-test("`sync` completes the upload when the process reading its stdout closes the pipe", {
-  tags: "extended",
-}, async () => {
+test("`sync` completes the upload when the process reading its stdout closes the pipe", async () => {
   const client = rig.spawnClient(rig.signed("sync", "--json", "--replace", `${source}:/site/pipe`, host));
   client.stdout?.destroy();
   const run = await collectOutput(client);
@@ -277,7 +275,6 @@ test.each([
   ["SIGHUP", 129],
 ] as const)(
   "%s makes `sync` exit with status %d and report the interruption while it waits for an unresponsive server",
-  { tags: "extended" },
   async (signal, status) => {
     // This server accepts connections but never responds.
     const silent = createServer((socket) => void socket.resume().on("error", () => {}));

@@ -1,6 +1,8 @@
 /**
  * Node.js exits with status 0 when its event loop becomes empty, even in the middle of a command. The client must
  * report that as a bug.
+ *
+ * @module-tag full
  */
 import { mkdirSync } from "node:fs";
 import { afterAll, beforeAll, expect, test, vi } from "vitest";

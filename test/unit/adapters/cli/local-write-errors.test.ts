@@ -1,6 +1,8 @@
 /**
  * Tests that the client reports an error and exits with a failure status when it cannot write to stdout or to the local
  * disk.
+ *
+ * @module-tag full
  */
 import { spawn } from "node:child_process";
 import { randomBytes } from "node:crypto";
@@ -64,9 +66,7 @@ test("the client exits with status 74 when stdout is unwritable, but with 0 when
   });
 });
 
-test("`edit`, `put-file` and `patch` name the temporary directory and suggest a fix when they cannot write to it", {
-  tags: "extended",
-}, async () => {
+test("`edit`, `put-file` and `patch` name the temporary directory and suggest a fix when they cannot write to it", async () => {
   const large = rig.path("source/large");
   const commands = [
     { status: 1, words: rig.signed("edit", ...directoryArgs, "-f", "/large", host) },

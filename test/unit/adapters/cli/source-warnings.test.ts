@@ -1,5 +1,7 @@
 /**
  * Tests the safety checks on a source before it replaces a version: an empty source, setuid programs and private files.
+ *
+ * @module-tag full
  */
 import {
   chmodSync,
@@ -67,9 +69,7 @@ test("`sync` requires --allow-empty to replace a non-empty version with an empty
   expect(deployedNames("shop")).toEqual([]);
 });
 
-test("`sync` uploads an empty directory to a new path, but fails when it cannot read the version that it would replace", {
-  tags: "extended",
-}, async () => {
+test("`sync` uploads an empty directory to a new path, but fails when it cannot read the version that it would replace", async () => {
   expect(await rig.sync("--replace", `${source}:/site/new`, host)).toMatchObject({ status: 0 });
   expect(deployedNames("new")).toEqual([]);
   const unreachable = await rig.sync("-t", "5s", "--replace", `${source}:/site/new`, "127.0.72.9");
@@ -122,9 +122,7 @@ test("prompts at a terminal before replacing files with an empty source", async 
   }
 });
 
-test("warns that programs will lose their setuid or setgid bit on the servers", {
-  tags: "extended",
-}, async () => {
+test("warns that programs will lose their setuid or setgid bit on the servers", async () => {
   for (const [file, mode] of [
     ["passwd", 0o4755],
     ["locate", 0o2755],
@@ -144,9 +142,7 @@ test("warns that programs will lose their setuid or setgid bit on the servers", 
   });
 });
 
-test("sync, put-file and patch warn that private files will become readable on the servers", {
-  tags: "extended",
-}, async () => {
+test("sync, put-file and patch warn that private files will become readable on the servers", async () => {
   for (const file of ["open", "privkey.pem"]) writeFileSync(`${source}/${file}`, file);
   chmodSync(`${source}/privkey.pem`, 0o640);
   mkdirSync(`${source}/private`);

@@ -1,6 +1,8 @@
 /**
  * Tests the hook runner with real processes. Any error in starting or running a command must fail the hook, never the
  * server.
+ *
+ * @module-tag ci
  */
 import { spawn } from "node:child_process";
 import {

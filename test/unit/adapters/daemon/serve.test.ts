@@ -1,6 +1,8 @@
 /**
  * Tests `serve`, which connects a state machine to real sockets and storage threads: startup, shutdown and reloads. A
  * toy machine replaces the kernel.
+ *
+ * @module-tag ci
  */
 import { createSocket } from "node:dgram";
 import { get } from "node:http";

@@ -1,6 +1,8 @@
 /**
  * Tests the pool of storage threads: buffer transfer, locking, queue limits, startup and failure. Most tests use the
  * stub routines in `stub-storage-routines.mjs`.
+ *
+ * @module-tag full
  */
 import { once } from "node:events";
 import { mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";

@@ -1,6 +1,8 @@
 /**
  * Tests the V8 code cache by repeatedly starting a small program in a copy of the `dist/` layout: when cached code is
  * trusted, and where it is stored.
+ *
+ * @module-tag full
  */
 import { execFileSync } from "node:child_process";
 import {

@@ -1,6 +1,8 @@
 /**
  * Tests the small production adapters behind the driver's ports: clock, signature verifier, digester, name resolver,
  * HTTP client and process statistics.
+ *
+ * @module-tag ci
  */
 import { createServer, type RequestListener, type Server } from "node:http";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";

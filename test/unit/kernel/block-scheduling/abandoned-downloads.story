@@ -1,3 +1,4 @@
+// @module-tag ci
 // A download that no source can complete is eventually aborted, and its stage is deleted.
 define uploaded: start peers=$*; upload a A@0; done put_promise; watch abort=stage
 define needs: done load_index blocks=$*; done prepare_stage missing=all

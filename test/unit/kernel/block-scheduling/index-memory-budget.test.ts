@@ -1,6 +1,8 @@
 /**
  * Tests the memory budget that the indexes of running downloads share. Downloads take turns when the budget is
  * exhausted, and none fails because of it.
+ *
+ * @module-tag ci
  */
 import { expect, test } from "vitest";
 import { DEFAULT_LIMITS } from "../../../../kernel/boundary/config.ts";

@@ -1,3 +1,4 @@
+// @module-tag ci
 // Failure detection: a listed peer that sends no gossip is probed through its status page, then reported as a problem
 // until its gossip resumes.
 define up: pages $*; heard $*

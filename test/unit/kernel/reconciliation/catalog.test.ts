@@ -1,6 +1,8 @@
 /**
  * Tests the in-memory catalog: the life cycle of pending and committed versions, its size limits, and its agreement
  * with a simple reference model.
+ *
+ * @module-tag ci
  */
 import * as fc from "fast-check";
 import { expect, test } from "vitest";

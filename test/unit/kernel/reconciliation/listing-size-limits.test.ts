@@ -1,5 +1,7 @@
 /**
  * Tests that a server can encode, and a peer can decode, the listing of any base directory that the catalog accepts.
+ *
+ * @module-tag full
  */
 import { problemMessages } from "../../../support/problems.ts";
 import * as fc from "fast-check";

@@ -1,6 +1,8 @@
 /**
  * Tests command-line arguments that are not valid UTF-8. Only a shell can pass such bytes, so each case starts a
  * process through bash.
+ *
+ * @module-tag full
  */
 import { spawn } from "node:child_process";
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";

@@ -1,4 +1,8 @@
-/** Runs the scripts of `ciruela completion` in each shell that is installed. Bash is required. */
+/**
+ * Runs the scripts of `ciruela completion` in each shell that is installed. Bash is required.
+ *
+ * @module-tag ci
+ */
 import { spawnSync } from "node:child_process";
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";

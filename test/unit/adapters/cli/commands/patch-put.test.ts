@@ -2,7 +2,7 @@
  * Tests how `ciruela patch --put` reads local files. It follows the path that the user names, but copies the entries
  * inside a directory as they are.
  *
- * @module-tag extended
+ * @module-tag full
  */
 import { execFileSync, spawn } from "node:child_process";
 import { lstatSync, readdirSync, readFileSync, readlinkSync, symlinkSync, writeFileSync } from "node:fs";

@@ -2,7 +2,7 @@
  * Tests that the client waits indefinitely for input from a pipe, and that a signal or a closed terminal ends the wait
  * without leaving temporary files.
  *
- * @module-tag extended
+ * @module-tag full
  */
 import { type ChildProcess, execFileSync, spawn } from "node:child_process";
 import {

@@ -1,4 +1,8 @@
-/** Tests `ciruela setup` in a project without Git. `day-two.system.ts` uses real machines. */
+/**
+ * Tests `ciruela setup` in a project without Git. `day-two.system.ts` uses real machines.
+ *
+ * @module-tag alone
+ */
 import { existsSync, mkdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as fc from "fast-check";
@@ -249,41 +253,47 @@ describe("a revocation", () => {
     expect(holders(CI)).toEqual([1, 2, 3]);
   });
 
-  test("is never undone by outages, kills, imports and another checkout", async () => {
-    const action = fc.record({
-      checkout: fc.constantFrom("own", "other"),
-      kind: fc.constantFrom("revoke", "edit", "import", "repeat"),
-      off: fc.subarray([1, 2, 3], { maxLength: 2 }),
-      steps: fc.constantFrom(1, 2, 4, Infinity, Infinity, Infinity),
-    });
-    const property = fc.property(fc.array(action, { minLength: 6, maxLength: 10 }), async (actions) => {
-      await createCluster();
-      clone("other");
-      for (const [at, { checkout, kind, off, steps }] of actions.entries()) {
-        enter(checkout);
-        for (const n of [1, 2, 3]) web(n).isOn = !off.includes(n);
-        world.stepsLeft = steps;
-        if (kind === "revoke") edit("master.key", (text) => text.replace(`\n${CI}`, "\n"));
-        if (kind === "edit") append(`hooks/hook${at}`, "true\n");
-        const before = holders(CI);
-        const result = await setup({ yes: true, imports: kind === "import" }).catch((error) => {
-          expect(error.message).toBe("killed");
-        });
-        await new Promise(setImmediate);
-        expect(before).toEqual(expect.arrayContaining(holders(CI)));
-        if (kind === "revoke" && steps === Infinity) expect(off).toEqual(expect.arrayContaining(holders(CI)));
-        if (result?.status === 0 && kind !== "import") expect(new Set(onServers(".applied")).size).toBe(1);
-        expect(holders(OPS)).toEqual([1, 2, 3]);
-      }
-      world.stepsLeft = Infinity;
-      for (const n of [1, 2, 3]) web(n).isOn = true;
-      const wasRevoked = holders(CI).length < 3;
-      await succeed({ imports: true });
-      await succeed();
-      if (wasRevoked) expect(holders(CI)).toEqual([]);
-    });
-    await fc.assert(property, { seed: 1, numRuns: 15 });
-  }, 600_000);
+  test(
+    "is never undone by outages, kills, imports and another checkout",
+    { tags: "full" },
+    async () => {
+      const action = fc.record({
+        checkout: fc.constantFrom("own", "other"),
+        kind: fc.constantFrom("revoke", "edit", "import", "repeat"),
+        off: fc.subarray([1, 2, 3], { maxLength: 2 }),
+        steps: fc.constantFrom(1, 2, 4, Infinity, Infinity, Infinity),
+      });
+      const property = fc.property(fc.array(action, { minLength: 6, maxLength: 10 }), async (actions) => {
+        await createCluster();
+        clone("other");
+        for (const [at, { checkout, kind, off, steps }] of actions.entries()) {
+          enter(checkout);
+          for (const n of [1, 2, 3]) web(n).isOn = !off.includes(n);
+          world.stepsLeft = steps;
+          if (kind === "revoke") edit("master.key", (text) => text.replace(`\n${CI}`, "\n"));
+          if (kind === "edit") append(`hooks/hook${at}`, "true\n");
+          const before = holders(CI);
+          const result = await setup({ yes: true, imports: kind === "import" }).catch((error) => {
+            expect(error.message).toBe("killed");
+          });
+          await new Promise(setImmediate);
+          expect(before).toEqual(expect.arrayContaining(holders(CI)));
+          if (kind === "revoke" && steps === Infinity)
+            expect(off).toEqual(expect.arrayContaining(holders(CI)));
+          if (result?.status === 0 && kind !== "import") expect(new Set(onServers(".applied")).size).toBe(1);
+          expect(holders(OPS)).toEqual([1, 2, 3]);
+        }
+        world.stepsLeft = Infinity;
+        for (const n of [1, 2, 3]) web(n).isOn = true;
+        const wasRevoked = holders(CI).length < 3;
+        await succeed({ imports: true });
+        await succeed();
+        if (wasRevoked) expect(holders(CI)).toEqual([]);
+      });
+      await fc.assert(property, { seed: 1, numRuns: 15 });
+    },
+    600_000,
+  );
 });
 
 describe("the servers", () => {
@@ -397,7 +407,9 @@ describe("a rotation", () => {
   });
 });
 
-test("a setup that is killed after any step completes when it is repeated, and no server rejects the key of another", async () => {
+test("a setup that is killed after any step completes when it is repeated, and no server rejects the key of another", {
+  tags: "full",
+}, async () => {
   const options = { yes: true, rotatesKey: true };
   for (let steps = 1, isKilled = true; isKilled; steps++) {
     await createCluster();

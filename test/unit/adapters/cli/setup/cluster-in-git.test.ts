@@ -1,4 +1,8 @@
-/** Tests `ciruela setup` with the real Git. The model in `test/simulation/setup/` explores longer histories. */
+/**
+ * Tests `ciruela setup` with the real Git. The model in `test/simulation/setup/` explores longer histories.
+ *
+ * @module-tag alone
+ */
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { beforeEach, describe, expect, test } from "vitest";
@@ -141,7 +145,7 @@ describe("a CI job", () => {
   });
 });
 
-describe("a server", () => {
+describe("a server", { tags: "full" }, () => {
   test("leaves and returns with reverts", async () => {
     await succeed({ hosts: ["root@web4"] });
     commit(".");

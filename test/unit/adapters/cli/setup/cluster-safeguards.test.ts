@@ -1,4 +1,8 @@
-/** Tests the refusals and warnings of `ciruela setup`, and what a new server gets from the members. */
+/**
+ * Tests the refusals and warnings of `ciruela setup`, and what a new server gets from the members.
+ *
+ * @module-tag alone
+ */
 import { cpSync, rmSync } from "node:fs";
 import { describe, expect, test } from "vitest";
 import { parsePublicKeys, printFingerprint } from "../../../../../adapters/crypto/ssh-keys/public-keys.ts";

@@ -1,4 +1,8 @@
-/** Tests the cluster directory in real Git repositories: its history, its ignore rules and its merge conflicts. */
+/**
+ * Tests the cluster directory in real Git repositories: its history, its ignore rules and its merge conflicts.
+ *
+ * @module-tag ci
+ */
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";

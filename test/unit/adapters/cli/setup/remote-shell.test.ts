@@ -1,4 +1,8 @@
-/** Runs the steps that need no root in a real bash. The `ssh` in `PATH` is a stand-in that stays on this machine. */
+/**
+ * Runs the steps that need no root in a real bash. The `ssh` in `PATH` is a stand-in that stays on this machine.
+ *
+ * @module-tag ci
+ */
 import { existsSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { randomBytes } from "node:crypto";
 import { hostname, tmpdir, userInfo } from "node:os";

@@ -1,4 +1,8 @@
-/** Tests that `patch` detects local files that change after they are listed and before they have been copied. */
+/**
+ * Tests that `patch` detects local files that change after they are listed and before they have been copied.
+ *
+ * @module-tag ci
+ */
 import * as fs from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";

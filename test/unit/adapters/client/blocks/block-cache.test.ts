@@ -1,4 +1,8 @@
-/** Tests the on-disk block cache of mounts: sharing between processes, corruption, and the size limit. */
+/**
+ * Tests the on-disk block cache of mounts: sharing between processes, corruption, and the size limit.
+ *
+ * @module-tag ci
+ */
 import { randomBytes } from "node:crypto";
 import { mkdtempSync, readdirSync, rmSync, statSync, truncateSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";

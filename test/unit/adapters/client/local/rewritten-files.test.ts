@@ -1,4 +1,8 @@
-/** Tests the warnings about bytecode and databases on files that Python and SQLite have written. */
+/**
+ * Tests the warnings about bytecode and databases on files that Python and SQLite have written.
+ *
+ * @module-tag ci
+ */
 import { execFileSync } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";

@@ -1,6 +1,8 @@
 /**
  * Tests exclusions on real directories: against `git check-ignore`, through the scan cache, and their warnings.
  * Set EXCLUSION_CASES to compare more random cases with Git.
+ *
+ * @module-tag ci
  */
 import { spawnSync } from "node:child_process";
 import { generateKeyPairSync } from "node:crypto";

@@ -1,4 +1,8 @@
-/** Tests what the client reads from real Git repositories. */
+/**
+ * Tests what the client reads from real Git repositories.
+ *
+ * @module-tag ci
+ */
 import { cpSync, existsSync, mkdirSync, mkdtempSync, rmSync, utimesSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";

@@ -1,6 +1,8 @@
 /**
  * Tests the check for a newer version on other servers before a change. The client must not trust a lagging server just
  * because the others respond slowly.
+ *
+ * @module-tag ci
  */
 import { once } from "node:events";
 import { createServer } from "node:http";

@@ -1,6 +1,8 @@
 /**
  * Tests signing with keys that are held by ssh-agent, protected by a passphrase or read from a pipe. The tests use the
  * real OpenSSH tools.
+ *
+ * @module-tag full
  */
 import { execFileSync, spawn, type ChildProcess } from "node:child_process";
 import { chmodSync, existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
@@ -103,9 +105,7 @@ test("reads a passphrase from SSH_ASKPASS when there is no terminal, and gives u
   expect(withoutAskpass.stderr).toContain(`${file}: protected by a passphrase`);
 });
 
-test("Ctrl-C at a passphrase prompt exits without prompting for the next key", {
-  tags: "extended",
-}, async () => {
+test("Ctrl-C at a passphrase prompt exits without prompting for the next key", async () => {
   const keys = ["one", "another"].flatMap((name) => ["-i", writeEncryptedKey(name)]);
   const to = `${rig.path("source")}:/site/keys`;
   // Without a display, the client prompts at the terminal even if `SSH_ASKPASS_REQUIRE` is "prefer".
@@ -130,9 +130,7 @@ test("Ctrl-C at a passphrase prompt exits without prompting for the next key", {
   expect(output.match(/Enter passphrase/g)).toHaveLength(1);
 });
 
-test("`sync` decrypts a passphrase-protected key in CIRUELA_KEY, and does not sign with an RSA key in ssh-agent", {
-  tags: "extended",
-}, async () => {
+test("`sync` decrypts a passphrase-protected key in CIRUELA_KEY, and does not sign with an RSA key in ssh-agent", async () => {
   const text = readFileSync(writeEncryptedKey("for-variable"), "utf8");
   const decrypted = await sync([], {
     CIRUELA_KEY: text,
@@ -148,9 +146,7 @@ test("`sync` decrypts a passphrase-protected key in CIRUELA_KEY, and does not si
   expect(refused.stderr).toContain(`${rsa}: no such file`);
 });
 
-test("reads a key from a pipe only once, even in commands that need the key twice", {
-  tags: "extended",
-}, async () => {
+test("reads a key from a pipe only once, even in commands that need the key twice", async () => {
   const bash = (line: string) => collectOutput(spawn("bash", ["-c", line], { env: rig.environment() }));
   const key = rig.keyFile;
   const file = rig.path("source", "file");
@@ -174,9 +170,7 @@ test("reads a key from a pipe only once, even in commands that need the key twic
   expect(endless).toMatchObject({ status: 2, stderr: expect.stringContaining("larger than 1048576 bytes") });
 });
 
-test("reports a signing refusal by ssh-agent as a key error, not as a bug", {
-  tags: "extended",
-}, async () => {
+test("reports a signing refusal by ssh-agent as a key error, not as a bug", async () => {
   sshAdd("-D");
   sshAdd("-c", rig.keyFile); // -c needs a confirmation that never comes
   const refused = await sync([], { SSH_AUTH_SOCK: socket });
@@ -184,9 +178,7 @@ test("reports a signing refusal by ssh-agent as a key error, not as a bug", {
   expect(refused.stderr).toContain("error: ssh-agent did not sign");
 });
 
-test("the client skips a key with which ssh-agent refuses to sign, unless the user selected that key explicitly", {
-  tags: "extended",
-}, async () => {
+test("the client skips a key with which ssh-agent refuses to sign, unless the user selected that key explicitly", async () => {
   const other = rig.path("refusing");
   execFileSync("ssh-keygen", ["-q", "-t", "ed25519", "-N", "", "-C", "for git", "-f", other]);
   const [, fingerprint] = execFileSync("ssh-keygen", ["-l", "-f", other], { encoding: "utf8" }).split(" ");

@@ -1,6 +1,8 @@
 /**
  * Tests finding, parsing and decrypting private keys, mostly with keys from the real `ssh-keygen`, and the advice given
  * for unusable keys.
+ *
+ * @module-tag full
  */
 import { execFileSync } from "node:child_process";
 import { createPublicKey, generateKeyPairSync } from "node:crypto";

@@ -1,6 +1,8 @@
 /**
  * Tests the parser for `configs/NAME.yaml`: defaults, compatibility with 0.6.12, and the exact text and position of
  * each error.
+ *
+ * @module-tag ci
  */
 import * as fc from "fast-check";
 import { expect, test } from "vitest";

@@ -1,6 +1,8 @@
 /**
  * Tests common operator mistakes in the configuration directory. Each file must either have the intended effect or
  * produce a message that names the cause.
+ *
+ * @module-tag ci
  */
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";

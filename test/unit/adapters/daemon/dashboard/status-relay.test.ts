@@ -1,4 +1,8 @@
-/** Tests the limits of the status relay, and the HTTP timeout that it shares with the client. */
+/**
+ * Tests the limits of the status relay, and the HTTP timeout that it shares with the client.
+ *
+ * @module-tag ci
+ */
 import { once } from "node:events";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";

@@ -3,6 +3,8 @@
  * remedy. A new kind does not compile until it has an entry in `PROBLEM_CASES`.
  *
  * Configuration problems come from real files. The others come from a node whose disk and peers the test simulates.
+ *
+ * @module-tag ci
  */
 import { PROBLEM_CODES } from "../../../../../kernel/boundary/status/problem-codes/catalog.ts";
 import { problemMessages } from "../../../../support/problems.ts";

@@ -1,4 +1,8 @@
-/** Tests the daemon's background watchers (peer names, configuration files, disk space) and the log's line sink. */
+/**
+ * Tests the daemon's background watchers (peer names, configuration files, disk space) and the log's line sink.
+ *
+ * @module-tag ci
+ */
 import {
   closeSync,
   mkdtempSync,

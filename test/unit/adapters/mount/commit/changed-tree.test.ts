@@ -2,6 +2,8 @@
  * Property test for the tree that a mount uploads. Random files mix bytes of the mounted version, local writes and
  * holes. The index must hash the content that the user sees, and the client must be able to supply every block that the
  * servers are missing.
+ *
+ * @module-tag ci
  */
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";

@@ -5,6 +5,8 @@
  * - No upload overwrites content that its author has not seen.
  * - No successful write is lost.
  * - Every mount can still commit afterwards.
+ *
+ * @module-tag full
  */
 import { existsSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";

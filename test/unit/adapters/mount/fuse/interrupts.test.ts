@@ -1,6 +1,8 @@
 /**
  * Tests FUSE INTERRUPT handling. A stopped child process stands in for a process that is blocked on a request, because
  * its signals also stay pending.
+ *
+ * @module-tag ci
  */
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";

@@ -2,6 +2,8 @@
  * Model-based test: applies the same random operations to a mount's tree and to a real directory. After each operation,
  * both must return the same result and hold the same names, contents and modes. The same must hold for the tree that a
  * new process recovers after a kill.
+ *
+ * @module-tag full
  */
 import * as fs from "node:fs";
 import { tmpdir } from "node:os";

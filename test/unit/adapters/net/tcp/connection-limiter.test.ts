@@ -1,6 +1,8 @@
 /**
  * Tests the limits on inbound connections (per address, in total, eviction of idle ones) and the deadline of an
  * outbound handshake.
+ *
+ * @module-tag alone
  */
 import { createServer } from "node:net";
 import { afterEach, expect, test, vi } from "vitest";

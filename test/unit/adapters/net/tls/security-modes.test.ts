@@ -331,7 +331,9 @@ test("accepts same-origin requests over TLS, and rejects other origins", async (
   ]).toEqual([200, 403, 403]);
 });
 
-test("reveals nothing to malformed or incomplete TLS handshakes, and keeps serving peers", async () => {
+test("reveals nothing to malformed or incomplete TLS handshakes, and keeps serving peers", {
+  tags: "full",
+}, async () => {
   const port = await startPort("closed");
   const hello = await captureClientHello();
   const incomplete = Array.from({ length: 100 }, () => {

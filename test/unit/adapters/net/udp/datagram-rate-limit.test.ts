@@ -1,4 +1,8 @@
-/** Tests the rate limit on datagrams from addresses that are not in the peer list. */
+/**
+ * Tests the rate limit on datagrams from addresses that are not in the peer list.
+ *
+ * @module-tag alone
+ */
 import { createSocket, type Socket } from "node:dgram";
 import { once } from "node:events";
 import { afterEach, expect, test } from "vitest";

@@ -1,7 +1,11 @@
-/** Tests the WebSocket and UDP transports on loopback sockets: delivery, size limits, liveness and back-pressure. */
+/**
+ * Tests the WebSocket and UDP transports on loopback sockets: delivery, size limits, liveness and back-pressure.
+ *
+ * @module-tag alone
+ */
 import { createServer, type Server } from "node:http";
 import { type AddressInfo, connect, type Socket } from "node:net";
-import { afterEach, expect, test, vi } from "vitest";
+import { afterEach, expect, onTestFinished, test, vi } from "vitest";
 import { WebSocket } from "ws";
 import { formatAddress, splitAddress } from "../../../../../adapters/net/address.ts";
 import { openUdp, type UdpPort } from "../../../../../adapters/net/udp/socket.ts";
@@ -16,6 +20,20 @@ const cleanups: (() => unknown)[] = [];
 afterEach(async () => {
   for (const cleanup of cleanups.splice(0)) await cleanup();
 });
+
+/**
+ * Replaces the clock of the keep-alive, and returns an `until` that advances it. The clock moves one step for each poll, so
+ * the sockets, which share the event loop, never fall behind it. Call this before opening an endpoint.
+ */
+function useSteppedClock(): typeof until {
+  vi.useFakeTimers({ toFake: ["performance", "setInterval", "clearInterval"] });
+  onTestFinished(() => void vi.useRealTimers());
+  return (condition) =>
+    until(() => {
+      vi.advanceTimersByTime(100);
+      return condition();
+    });
+}
 
 type Endpoint = { readonly links: WebSocketLinks; readonly events: string[]; readonly address: Address };
 
@@ -165,6 +183,7 @@ async function connectClient(address: string) {
 }
 
 test("a WebSocket connection reports progress while a large message keeps arriving, and times out when the bytes stop", async () => {
+  const advanceUntil = useSteppedClock();
   const side = await openEndpoint("127.0.0.1");
   const { client, wire } = await connectClient(side.address);
   client.pause(); // a paused client does not respond to pings
@@ -173,9 +192,9 @@ test("a WebSocket connection reports progress while a large message keeps arrivi
   wire.write(Buffer.alloc(100_000));
   const drip = setInterval(() => wire.write(Buffer.alloc(1_000)), 100);
   cleanups.push(() => clearInterval(drip));
-  await until(() => arriving() === 2);
+  await advanceUntil(() => arriving() === 2);
   clearInterval(drip);
-  await until(() => side.events.includes("closed 2 silent"));
+  await advanceUntil(() => side.events.includes("closed 2 silent"));
   expect(arriving()).toBeLessThanOrEqual(3);
 });
 
@@ -192,16 +211,17 @@ test("keeps its WebSocket connections after a pause of this process that is long
 });
 
 test("an idle WebSocket connection is not pinged, and times out as usual after its next message", async () => {
+  const advanceUntil = useSteppedClock();
   const side = await openEndpoint("127.0.0.1");
   const [idle, other] = [await connectClient(side.address), await connectClient(side.address)];
   const pings = new Map([idle, other].map(({ client }) => [client, 0]));
   for (const client of pings.keys()) client.on("ping", () => pings.set(client, pings.get(client) + 1));
   idle.client.ping("idle");
-  await until(() => pings.get(other.client) >= 3);
+  await advanceUntil(() => pings.get(other.client) >= 3);
   expect([pings.get(idle.client), side.events.length]).toEqual([0, 2]);
   idle.client.pause();
   side.links.send(2 as ConnId, new Uint8Array(1));
-  await until(() => side.events.includes("closed 2 silent"));
+  await advanceUntil(() => side.events.includes("closed 2 silent"));
   expect(pings.get(other.client)).toBeLessThan(9);
 });
 
@@ -271,6 +291,7 @@ test.each([
 );
 
 test("disconnects a WebSocket peer that sends nothing, even though its socket stays open", async () => {
+  const advanceUntil = useSteppedClock();
   const side = await openEndpoint("127.0.0.1");
   const { host, port } = splitAddress(side.address);
   const socket = connect(port, host);
@@ -279,10 +300,11 @@ test("disconnects a WebSocket peer that sends nothing, even though its socket st
     "GET / HTTP/1.1\r\nHost: x\r\nConnection: upgrade\r\nUpgrade: websocket\r\n" +
       "Sec-WebSocket-Key: AAECAwQFBgcICQoLDA0ODw==\r\nSec-WebSocket-Version: 13\r\n\r\n",
   );
-  await until(() => side.events.includes("closed 2 silent"));
+  await advanceUntil(() => side.events.includes("closed 2 silent"));
 });
 
 test("disconnects a WebSocket peer that never reads, and discards the messages queued for it", async () => {
+  const advanceUntil = useSteppedClock();
   const side = await openEndpoint("127.0.0.1");
   const { host, port } = splitAddress(side.address);
   const socket = connect(port, host).pause();
@@ -294,11 +316,13 @@ test("disconnects a WebSocket peer that never reads, and discards the messages q
   await until(() => side.events.length === 1);
 
   for (let each = 0; each < 200; each++) side.links.send(2 as ConnId, new Uint8Array(256 * 1024));
-  await until(() => side.events.includes("closed 2 silent"));
+  await advanceUntil(() => side.events.includes("closed 2 silent"));
   expect(side.links.count()).toBe(0);
 });
 
-test("finishes sending a large message over a slow link even though nothing is received meanwhile", async () => {
+test("finishes sending a large message over a slow link even though nothing is received meanwhile", {
+  tags: "full",
+}, async () => {
   const side = await openEndpoint("127.0.0.1");
   const { client, wire } = await connectClient(side.address);
   const slowUntil = performance.now() + 7_500; // longer than the idle timeout
@@ -334,6 +358,7 @@ test("pings received while a large message is being sent get their pongs afterwa
 });
 
 test("disconnects a client that keeps sending requests but reads no responses, even while its requests are still queued", async () => {
+  const advanceUntil = useSteppedClock();
   const side = await openEndpoint("127.0.0.1", (conn) => side.links.send(conn, new Uint8Array(64 * 1024)));
   const client = new WebSocket(`ws://${side.address}/`);
   cleanups.push(() => client.terminate());
@@ -342,7 +367,7 @@ test("disconnects a client that keeps sending requests but reads no responses, e
   );
   client.pause();
   wire.write(Buffer.from(Array.from({ length: 2_000 }, () => [0x82, 0x81, 0, 0, 0, 0, 1]).flat()));
-  await until(() => side.events.includes("closed 2 silent"));
+  await advanceUntil(() => side.events.includes("closed 2 silent"));
 });
 
 test.each([

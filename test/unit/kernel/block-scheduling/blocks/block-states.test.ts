@@ -1,6 +1,8 @@
 /**
  * Tests the per-block state of a download (wanted, requested, writing, stored) and its progress mask, partly against a
  * simple reference model.
+ *
+ * @module-tag ci
  */
 import * as fc from "fast-check";
 import { expect, test } from "vitest";

@@ -1,4 +1,8 @@
-/** Checks the planned images of `retain` against a model made of plain maps. */
+/**
+ * Checks the planned images of `retain` against a model made of plain maps.
+ *
+ * @module-tag ci
+ */
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import {

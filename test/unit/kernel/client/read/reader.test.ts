@@ -1,6 +1,8 @@
 /**
  * Tests the reader state machine against fake servers that send bad data, do not have the image, or respond slowly or
  * never.
+ *
+ * @module-tag ci
  */
 import { blake2b } from "@noble/hashes/blake2.js";
 import { expect, test } from "vitest";

@@ -1,4 +1,9 @@
-/** Tests where the client sends records, and when it reports them as stored or applied. */
+/**
+ * Tests where the client sends records, and when it reports them as stored or applied.
+ *
+ * @module-tag ci
+ * @module-tag slow
+ */
 import { expect, test } from "vitest";
 import { approveImages, deletePath, planExpiry } from "../../../../../kernel/client/records/commands.ts";
 import { readLog } from "../../../../../kernel/client/records/read-log.ts";

@@ -1,4 +1,8 @@
-/** Counts the bytes that a survey of one path receives from the status pages of a real server state. */
+/**
+ * Counts the bytes that a survey of one path receives from the status pages of a real server state.
+ *
+ * @module-tag ci
+ */
 import { expect, test } from "vitest";
 import type { Event } from "../../../../../kernel/boundary/event.ts";
 import { createSurvey, step, surveyResults } from "../../../../../kernel/client/survey/survey.ts";

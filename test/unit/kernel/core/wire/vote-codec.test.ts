@@ -1,3 +1,4 @@
+/** @module-tag ci */
 import { decode } from "cbor-x";
 import { expect, test } from "vitest";
 import { encodeCbor } from "../../../../../kernel/core/wire/cbor/codec.ts";

@@ -3,6 +3,8 @@
  * successes and failures, connections that open and close, and time jumps.
  *
  * No event may throw, and no per-connection state may remain once all peers and clients have disconnected.
+ *
+ * @module-tag ci
  */
 import * as fc from "fast-check";
 import { expect, test } from "vitest";

@@ -1,6 +1,8 @@
 /**
  * Tests that peers and clients cannot make a server do unbounded work or hold unbounded state, whichever identity they
  * claim.
+ *
+ * @module-tag ci
  */
 import { expect, test } from "vitest";
 import { BASE_ENTRIES_MAX, BASES_MAX, putCommitted } from "../../../../../kernel/reconciliation/catalog.ts";

@@ -1,5 +1,7 @@
 /**
  * Runs small simulated clusters end to end: replication, recovery of a lost image, and conflicts with existing files.
+ *
+ * @module-tag ci
  */
 import { FEATURES } from "../../../../../kernel/core/features/feature.ts";
 import { expect, test } from "vitest";

@@ -1,4 +1,8 @@
-/** Tests `ciruela-server init` on real directories. `test/system/packaging/setup.system.ts` starts servers with its output. */
+/**
+ * Tests `ciruela-server init` on real directories. `test/system/packaging/setup.system.ts` starts servers with its output.
+ *
+ * @module-tag ci
+ */
 import { execFileSync } from "node:child_process";
 import {
   appendFileSync,

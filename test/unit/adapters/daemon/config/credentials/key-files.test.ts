@@ -1,4 +1,8 @@
-/** Tests that a running server re-reads a key file when it has changed, and only then. */
+/**
+ * Tests that a running server re-reads a key file when it has changed, and only then.
+ *
+ * @module-tag alone
+ */
 import * as fs from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";

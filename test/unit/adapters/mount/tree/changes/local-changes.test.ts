@@ -1,4 +1,8 @@
-/** Tests how a mount stores local changes on disk: space usage, the journal, recovery after a kill, and a full disk. */
+/**
+ * Tests how a mount stores local changes on disk: space usage, the journal, recovery after a kill, and a full disk.
+ *
+ * @module-tag ci
+ */
 import { spawnSync } from "node:child_process";
 import * as fs from "node:fs";
 import { tmpdir } from "node:os";

@@ -1,5 +1,7 @@
 /**
  * Tests the three-way merge of trees against algebraic laws and a reference implementation that merges path by path.
+ *
+ * @module-tag full
  */
 import * as fc from "fast-check";
 import { expect, test } from "vitest";

@@ -1,6 +1,8 @@
 /**
  * Tests the exchange of config lists that do not fit in one packet. Many networks drop fragmented datagrams, so servers
  * gossip a digest and fetch the list over HTTP.
+ *
+ * @module-tag ci
  */
 import { FEATURES } from "../../../../../../kernel/core/features/feature.ts";
 import { expect, test } from "vitest";

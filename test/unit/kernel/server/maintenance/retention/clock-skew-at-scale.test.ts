@@ -2,6 +2,8 @@
  * Tests that servers whose clocks are up to a minute apart retain the same subset of a thousand images, with
  * `keep-min 2`, `keep-max 100`, `keep-recent 1 day` and a keep list. Some images expire during the test, at a different
  * moment on each server.
+ *
+ * @module-tag ci
  */
 import { expect, test } from "vitest";
 import {

@@ -1,3 +1,4 @@
+// @module-tag ci
 // Garbage collection of indexes that no image references.
 define turn: wait 1s; done list_index_folders folders=["00" "ff"]; done list_indexes images=$*; done drop_index list_indexes
 

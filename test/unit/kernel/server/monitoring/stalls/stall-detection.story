@@ -1,3 +1,4 @@
+// @module-tag ci
 // Stall detection: a download or connection that makes no progress for five minutes is reported with its cause, until
 // data arrives.
 define says: every 1s: gossip n1 inProgress={/site/a={image=$* stalled=false}}

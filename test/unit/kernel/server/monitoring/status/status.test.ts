@@ -1,4 +1,8 @@
-/** Tests status page routing, RFC 3339 timestamps, and the parser for another server's `/base-dirs/` page. */
+/**
+ * Tests status page routing, RFC 3339 timestamps, and the parser for another server's `/base-dirs/` page.
+ *
+ * @module-tag ci
+ */
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { BASES_MAX } from "../../../../../../kernel/reconciliation/catalog.ts";

@@ -1,4 +1,8 @@
-/** Tests that concurrent uploads share the server's limit on blocks in flight. */
+/**
+ * Tests that concurrent uploads share the server's limit on blocks in flight.
+ *
+ * @module-tag ci
+ */
 import { expect, test } from "vitest";
 import { DEFAULT_LIMITS } from "../../../../../../kernel/boundary/config.ts";
 import { createRig, imageOf, indexOf, sentFrames, stageWithMissingBlocks } from "../../../node-rig.ts";

@@ -1,3 +1,4 @@
+// @module-tag ci
 // When this server cannot accept a peer's image, it reports the reason to the operator without flooding the log.
 define offered: start peers=1 $*; watch problems=what log:problem; lists n1 a=A@0; every 10s: lists n1 a=A@0
 define refuses: always verify: done verify; fail put_promise $*

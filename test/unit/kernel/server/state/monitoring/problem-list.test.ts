@@ -1,4 +1,8 @@
-/** Tests that the problem list is bounded, and that thousands of problems of one kind cannot hide those of another. */
+/**
+ * Tests that the problem list is bounded, and that thousands of problems of one kind cannot hide those of another.
+ *
+ * @module-tag ci
+ */
 import { problemSaying } from "../../../../../support/problems.ts";
 import { expect, test } from "vitest";
 import type { ProblemSubject } from "../../../../../../kernel/boundary/status/problem-catalog.ts";
