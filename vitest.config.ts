@@ -46,19 +46,36 @@ const isSimulation = ({ path }: TestFile): boolean => path.startsWith("test/simu
 
 /** Each test file belongs to exactly one of these projects. The groups run one after another. */
 const PROJECTS: readonly ProjectConfig[] = [
-  { name: "quick", include: pathsOf(({ tier }) => tier === "quick"), ...BRIEF },
-  { name: "ci", include: pathsOf(({ tier, tags }) => tier === "ci" && !tags.includes("alone")), ...BRIEF },
-  { name: "alone", include: pathsTagged("alone"), isolate: true, server: { deps: { inline: [/\.ts$/] } }, ...BRIEF },
+  {
+    name: "quick",
+    include: pathsOf(({ tier }) => tier === "quick"),
+    maxWorkers: "100%", // These tests hardly wait, and each further worker has to load and compile the kernel.
+    ...BRIEF,
+  },
+  {
+    name: "ci",
+    include: pathsOf(({ tier, tags }) => tier === "ci" && !tags.includes("alone")),
+    sequence: { groupOrder: 1 },
+    ...BRIEF,
+  },
+  {
+    name: "alone",
+    include: pathsTagged("alone"),
+    isolate: true,
+    server: { deps: { inline: [/\.ts$/] } },
+    sequence: { groupOrder: 1 },
+    ...BRIEF,
+  },
   {
     name: "processes",
     include: pathsOf((file) => file.tier === "full" && !isSimulation(file)),
     maxWorkers: WAITING_WORKERS,
-    sequence: { groupOrder: 1 },
+    sequence: { groupOrder: 2 },
   },
   {
     name: "simulation",
     include: pathsOf((file) => file.tier === "full" && isSimulation(file)),
-    sequence: { groupOrder: 2 },
+    sequence: { groupOrder: 3 },
   },
 ];
 
@@ -68,7 +85,7 @@ function projectsOf(mode: string): readonly ProjectConfig[] {
   if (mode !== "full") return PROJECTS;
   const env = { CIRUELA_TEST_HIDE_KOFFI: "1" };
   // These files use the same loopback subnets as their first run, so they must not overlap with it.
-  return [...PROJECTS, { name: "portable", include: pathsTagged("portable"), env, sequence: { groupOrder: 3 } }];
+  return [...PROJECTS, { name: "portable", include: pathsTagged("portable"), env, sequence: { groupOrder: 4 } }];
 }
 
 export default defineConfig(({ mode }) => ({

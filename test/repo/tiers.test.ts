@@ -3,8 +3,7 @@ import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import { classifyTestFile, listTestFiles, TAGS } from "../support/tiers.ts";
 
-/** Vitest would take the complete directive for a tag of this file. */
-const tagged = (comment: string, tag: string) => `${comment} @module-${"tag"} ${tag}\n`;
+const tagged = (comment: string, tag: string) => `${comment} @module-tag ${tag}\n`;
 
 test.each([
   ["test/unit/kernel/gossip/a.story", "", "quick"],

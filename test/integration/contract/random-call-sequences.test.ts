@@ -3,6 +3,8 @@
  * This is what makes the simulator's findings valid for real disks.
  *
  * The seed is fixed by default. Set CONTRACT_RUNS=20000 to try new sequences.
+ *
+ * @module-tag full
  */
 import { existsSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";

@@ -3,7 +3,6 @@
  * `test/system/doctor.system.ts` breaks the servers and their network.
  *
  * @module-tag ci
- * @module-tag slow
  */
 import { appendFileSync, mkdirSync, writeFileSync } from "node:fs";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";

@@ -3,7 +3,6 @@
  *
  * @module-tag portable
  * @module-tag ci
- * @module-tag slow
  */
 import { spawn } from "node:child_process";
 import { randomBytes } from "node:crypto";

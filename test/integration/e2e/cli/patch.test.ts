@@ -4,7 +4,6 @@
  *
  * @module-tag portable
  * @module-tag ci
- * @module-tag slow
  */
 import { randomBytes } from "node:crypto";
 import { execFileSync, type ChildProcess } from "node:child_process";

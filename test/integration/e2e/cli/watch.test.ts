@@ -3,7 +3,6 @@
  * server.
  *
  * @module-tag ci
- * @module-tag slow
  */
 import { type ChildProcess, spawn } from "node:child_process";
 import { existsSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";

@@ -1,9 +1,4 @@
-/**
- * Tests conditional changes on real servers while voters stop, lose their databases and are replaced.
- *
- * @module-tag ci
- * @module-tag slow
- */
+/** Tests conditional changes on real servers while voters stop, lose their databases and are replaced. */
 import { execFileSync } from "node:child_process";
 import { cpSync, existsSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -106,9 +101,7 @@ test("without a majority, a change names the missing voters and changes nothing"
   expect(await rig.page(1, "/downloading/")).toEqual({});
 });
 
-test("--without-majority succeeds on one server, where a rollback goes live but fails at the deadline", {
-  tags: "full",
-}, async () => {
+test("--without-majority succeeds on one server, where a rollback goes live but fails at the deadline", async () => {
   const forced = await putFile("forced", 1, "--without-majority");
   expect(warningsOf(forced)).toMatchObject([
     { reason: "unguarded", cause: "no_majority", hosts: [expect.any(String), expect.any(String)] },
@@ -123,7 +116,7 @@ test("--without-majority succeeds on one server, where a rollback goes live but 
   expect(await rollBack("--confirm", "1")).toMatchObject({ status: 0 });
 });
 
-test("`force-voters` gives up a lost majority, and warns of the risk", { tags: "full" }, async () => {
+test("`force-voters` gives up a lost majority, and warns of the risk", async () => {
   const [, epoch] =
     [...rig.logOf(1).matchAll(/"voters_changed".*?"epoch":(\d+)|"epoch":(\d+).*"voters_changed"/g)]
       .at(-1)
@@ -136,7 +129,7 @@ test("`force-voters` gives up a lost majority, and warns of the risk", { tags: "
 });
 
 describe("`ciruela voters` in open mode", () => testVotersCommand("open"));
-describe("`ciruela voters` in closed mode", { tags: "full" }, () => testVotersCommand("closed"));
+describe("`ciruela voters` in closed mode", () => testVotersCommand("closed"));
 
 function testVotersCommand(mode: "open" | "closed"): void {
   const ALL = [1, 2, 3, 4];
@@ -209,9 +202,7 @@ function testVotersCommand(mode: "open" | "closed"): void {
     expect(await change("/before")).toMatchObject({ status: 0, warnings: [] });
   });
 
-  test("adds a voter, replaces a stopped one through the second host, and removes one", {
-    tags: "full",
-  }, async () => {
+  test("adds a voter, replaces a stopped one through the second host, and removes one", async () => {
     expect(await run("voters", "add", "n3", 1)).toMatchObject({ status: 0, names: ["n1", "n2", "n3"] });
     expect(await run("doctor", 1)).toMatchObject({
       check: { status: "ok", message: "/site: n1, n2 and n3 (manual)" },
@@ -226,7 +217,7 @@ function testVotersCommand(mode: "open" | "closed"): void {
     expect(await run("voters", "remove", 3, 3)).toMatchObject({ status: 0, names: ["n1", "n4"] });
   });
 
-  test("resets a list that has lost its majority", { tags: "full" }, async () => {
+  test("resets a list that has lost its majority", async () => {
     await own.stop(4);
     expect(await run("status", 1)).toMatchObject({ status: 0, warnings: ["voters_blocked"] });
     const reset = await run("voters", "reset", 1, 3);

@@ -205,7 +205,9 @@ describe.runIf(canMount)("writable mount", () => {
     await runMountCommand("end");
   });
 
-  test("returns ESTALE for a write to an open file that another upload has replaced", async () => {
+  test("returns ESTALE for a write to an open file that another upload has replaced", {
+    tags: "full",
+  }, async () => {
     await upload({ log: "1\n", x: "1\n" });
     await mounts.mount(mountName, "--write");
     const log = openSync(at("/log"), "a");

@@ -84,7 +84,9 @@ test.concurrent("a message reaches history, status and hooks as text", async () 
     expect(readFileSync(rig.path(`hook${server}.noted`), "utf8")).toBe(`${message}|OPS-12`);
 });
 
-test.concurrent("a project records its Git commit, and an earlier commit names the one that it replaces", async () => {
+test.concurrent("a project records its Git commit, and an earlier commit names the one that it replaces", {
+  tags: "full",
+}, async () => {
   const project = writeFileTree(rig.path("project"), {
     "build/page": "git",
     "ciruela.yaml": `targets:\n  web:\n    hosts: [${rig.addressOf(1)}]\n    source: build\n    destination: /site/unused\n`,

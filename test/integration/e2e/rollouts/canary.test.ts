@@ -1,9 +1,6 @@
 /**
  * Canary rollouts on four real servers: the first server installs a version, and the others follow only after its hooks
  * succeed.
- *
- * @module-tag ci
- * @module-tag slow
  */
 import { once } from "node:events";
 import { existsSync, readFileSync, rmSync, writeFileSync } from "node:fs";
@@ -65,9 +62,7 @@ beforeEach(async () => {
   expect(ended, ended.stderr).toMatchObject({ status: 0 });
 });
 
-test("other servers wait until the canary's hook succeeds, and then install the version even if the client was killed", {
-  tags: "full",
-}, async () => {
+test("other servers wait until the canary's hook succeeds, and then install the version even if the client was killed", async () => {
   writeFileSync(rig.path("hold"), "");
   const client = rig.spawnClient(rig.signed("sync", ...syncArgs({ page: "new" }, "--canary", "1,all")));
   const ended = collectOutput(client);
@@ -80,9 +75,7 @@ test("other servers wait until the canary's hook succeeds, and then install the 
   await until("all servers have the version", () => SERVERS.every((server) => pageOn(server) === "new"));
 });
 
-test("put-file waits for a running rollout, instead of deploying the canary version everywhere", {
-  tags: "full",
-}, async () => {
+test("put-file waits for a running rollout, instead of deploying the canary version everywhere", async () => {
   writeFileSync(rig.path("hold"), "");
   const rollout = rig.sync(...syncArgs({ page: "unverified" }, "--canary", "1,all"));
   await until("the first server has the version", () => pageOn(1) === "unverified");
@@ -132,9 +125,7 @@ test("rejects the pre-signed rollback once the rollout has completed", async () 
   expect(history.stdout.split("\n")[0]).toMatch(/ present .* on 4 of 4 servers$/);
 });
 
-test("installs a version on no server when the canary's check hook rejects it", {
-  tags: "full",
-}, async () => {
+test("installs a version on no server when the canary's check hook rejects it", async () => {
   const ended = await rig.sync(...syncArgs({ page: "new", broken: "x" }, "--canary", "1,all"));
   expect(ended.status, ended.stderr).toBe(3);
   expect(ended.stderr).toContain("line 3: unexpected }");
@@ -149,9 +140,7 @@ test("installs a version on no server when the canary's check hook rejects it", 
   );
 });
 
-test("exits with status 3 when the canary rejects the first version of a new path", {
-  tags: "full",
-}, async () => {
+test("exits with status 3 when the canary rejects the first version of a new path", async () => {
   const source = writeFileTree(rig.path("first"), { page: "new", broken: "x" });
   const ended = await rig.sync("--replace", `${source}:/site/first`, "--canary", "1,all", rig.addressOf(1));
   expect(ended.status, ended.stderr).toBe(3);
@@ -159,9 +148,7 @@ test("exits with status 3 when the canary rejects the first version of a new pat
   expect(SERVERS.some((server) => existsSync(join(rig.rootOf(server), "first")))).toBe(false);
 });
 
-test("put-file refuses to spread the first version of a path after it failed on the canary", {
-  tags: "full",
-}, async () => {
+test("put-file refuses to spread the first version of a path after it failed on the canary", async () => {
   const source = writeFileTree(rig.path("lonely"), { awkward: "x" });
   const ended = await rig.sync("--replace", `${source}:/site/lonely`, "--canary", "1,all", rig.addressOf(1));
   expect(ended.status, ended.stderr).toBe(3);
@@ -223,9 +210,7 @@ test("`release stop` rolls back a rollout that has reached the canary, and `rele
   expect(SERVERS.map(pageOn)).toEqual(SERVERS.map(() => "new"));
 });
 
-test("`release stop` halts a path's first rollout, and names the canary that keeps the version", {
-  tags: "full",
-}, async () => {
+test("`release stop` halts a path's first rollout, and names the canary that keeps the version", async () => {
   writeFileSync(rig.path("hold"), "");
   const source = writeFileTree(rig.path("halted"), { page: "wrong" });
   const hasPath = (server: number): boolean => existsSync(join(rig.rootOf(server), "halted"));
@@ -245,9 +230,7 @@ test("`release stop` halts a path's first rollout, and names the canary that kee
   expect(OTHERS.filter(hasPath)).toEqual([]);
 });
 
-test("`sync --canary` uploads nothing when a server does not support canary rollouts, and names that server", {
-  tags: "full",
-}, async () => {
+test("`sync --canary` uploads nothing when a server does not support canary rollouts, and names that server", async () => {
   await rig.stop(3);
   await rig.start(3, "--disable-feature", "canary");
   const ended = await rig.sync(...syncArgs({ page: "new" }, "--canary", "1,all"));

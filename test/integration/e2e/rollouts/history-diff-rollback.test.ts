@@ -2,7 +2,6 @@
  * Tests `history`, `diff` and `rollback` on real servers that retain old versions.
  *
  * @module-tag ci
- * @module-tag slow
  */
 import { readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";

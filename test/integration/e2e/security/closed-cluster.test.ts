@@ -2,7 +2,6 @@
  * Real servers in closed mode: peers authenticate each other, and unlisted hosts and eavesdroppers learn nothing.
  *
  * @module-tag ci
- * @module-tag slow
  */
 import { createSocket } from "node:dgram";
 import { existsSync } from "node:fs";

@@ -3,7 +3,6 @@
  * then.
  *
  * @module-tag ci
- * @module-tag slow
  */
 import { existsSync, mkdirSync, writeFileSync } from "node:fs";
 import { afterAll, beforeAll, expect, test } from "vitest";

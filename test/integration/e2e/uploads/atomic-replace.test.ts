@@ -3,7 +3,6 @@
  * single version.
  *
  * @module-tag ci
- * @module-tag slow
  */
 import {
   closeSync,

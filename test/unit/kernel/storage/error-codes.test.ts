@@ -1,6 +1,8 @@
 /**
  * A disk may return any error from any call. A storage routine may then fail or recover, but it must never violate an
  * assertion.
+ *
+ * @module-tag full
  */
 import { expect, test } from "vitest";
 import { codeOfErrno } from "../../../../adapters/disk/linux/errno.ts";

@@ -120,7 +120,7 @@ describe.each(STORAGE_WORLDS)("$world", ({ make }) => {
   });
 });
 
-describe.each(STORAGE_WORLDS)("$world with failing calls", ({ make }) => {
+describe.each(STORAGE_WORLDS)("$world with failing calls", { tags: "full" }, ({ make }) => {
   test.each(["this release", "0.6.12"])(
     "a retry completes the removal whichever call failed, for an image written by %s",
     async (writer) => {

@@ -150,22 +150,26 @@ describe.each([true, false])("if cloning is possible: %s", (canClone) => {
     },
   );
 
-  test.each(TAMPERINGS)("a source that is $name at any call of the update does not go live", ({ change }) => {
-    let callCount = 0;
-    const isStep = ({ call }: FsCall): boolean =>
-      ["clone_range", "inspect_names", "open_file", "write"].includes(call);
-    createServer(canClone).update([3], { beforeCall: (call) => void (callCount += Number(isStep(call))) });
-    expect(callCount).toBeGreaterThan(4);
-    for (let nth = 1; nth <= callCount; nth++) {
-      const server = createServer(canClone);
-      let seen = 0;
-      server.update([3], {
-        beforeCall: (call) => {
-          if (isStep(call) && ++seen === nth) server.changeLive(change);
-        },
-      });
-    }
-  });
+  test.each(TAMPERINGS)(
+    "a source that is $name at any call of the update does not go live",
+    { tags: "full" },
+    ({ change }) => {
+      let callCount = 0;
+      const isStep = ({ call }: FsCall): boolean =>
+        ["clone_range", "inspect_names", "open_file", "write"].includes(call);
+      createServer(canClone).update([3], { beforeCall: (call) => void (callCount += Number(isStep(call))) });
+      expect(callCount).toBeGreaterThan(4);
+      for (let nth = 1; nth <= callCount; nth++) {
+        const server = createServer(canClone);
+        let seen = 0;
+        server.update([3], {
+          beforeCall: (call) => {
+            if (isStep(call) && ++seen === nth) server.changeLive(change);
+          },
+        });
+      }
+    },
+  );
 
   test("an unreadable block is fetched, and its neighbours are not", () => {
     const bad = 20 * BLOCK_BYTES;

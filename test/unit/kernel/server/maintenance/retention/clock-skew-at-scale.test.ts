@@ -3,7 +3,7 @@
  * `keep-min 2`, `keep-max 100`, `keep-recent 1 day` and a keep list. Some images expire during the test, at a different
  * moment on each server.
  *
- * @module-tag ci
+ * @module-tag full
  */
 import { expect, test } from "vitest";
 import {
