@@ -48,6 +48,7 @@ export type StorageCode =
   | "clock_behind" // The previous version's files are dated ahead of the clock, so the commit must wait.
   | "copy_unreserved" // A hard link must be replaced with a copy, but no space is reserved for it.
   | "ignore_file" // A `.ciruelaignore` file of the source cannot be used; the detail has the cause and the remedy.
+  | "ignore_pattern" // An exclusion of the source is mistaken; the detail has the cause and the remedy.
   | "images_of_other_levels" // The request would modify or delete images stored under another `num-levels`.
   | "index_conflict" // The destination file system would merge two names of the image, or cannot store one.
   | "index_invalid" // The index failed to parse or verify; the detail has the parser's error code.
@@ -62,6 +63,7 @@ export type StorageCode =
   | "stage_incomplete" // Verification before the atomic switch found a mismatch with the index.
   | "stage_linked" // Another process has created a hard link to an incomplete file.
   | "stage_unsynced" // The stage could be neither synced nor deleted; a second sync would falsely report success.
+  | "sensitive_file" // The source has a secret; the detail has the files and the remedy.
   | "source_changed" // A source file has changed since it was listed or hashed.
   | "exchange_unsupported" // The file system of a configured directory cannot swap two names atomically.
   | "tree_in_use" // A program holds a lock on the tree.

@@ -46,7 +46,15 @@ afterAll(async () => {
 });
 
 async function upload(source: string, path: string): Promise<FuseMounts> {
-  const sent = await rig.sync("--confirm", "all", "--replace", `${source}:${path}`, rig.addressOf(1));
+  const sent = await rig.sync(
+    "--confirm",
+    "all",
+    "--exclude",
+    "!.git",
+    "--replace",
+    `${source}:${path}`,
+    rig.addressOf(1),
+  );
   expect(sent.status, sent.stderr).toBe(0);
   const mounts = new FuseMounts(rig, path, SERVERS);
   activeMounts.push(mounts);

@@ -115,7 +115,7 @@ export default defineCommand({
     ...DEFAULT_STATUSES,
     [SYSEXIT.ok]: "all changes were deployed (with `--dry-run`, printed)",
     [SYSEXIT.data]:
-      "a change cannot be applied, a server sent invalid data, or the current version is signed by a revoked key or not by a key in `--trusted-keys`",
+      "a change cannot be applied or would publish a secret, a server sent invalid data, or the current version is signed by a revoked key or not by a key in `--trusted-keys`",
     [SYSEXIT.noInput]:
       "no server has the path, a file to change does not exist, or a local file cannot be read",
     [SYSEXIT.local]: "temporary files or stdout cannot be written, or a local file changed during the upload",
@@ -151,7 +151,7 @@ async function patch(
   if (typeof changes === "string") return failWithReason(reporter, "usage", changes);
   const filterTree = createTreeFilters(command, reporter);
   const first = await expandPatch(changes, undefined, filterTree);
-  if (!first.ok) return failWithReason(reporter, "source", first.detail);
+  if (!first.ok) return failWithReason(reporter, first.code, first.detail);
   warnAboutNamedFiles(reporter, first.value.named, command.dryRun);
   const run: PatchRun = { filterTree, command, reporter, changes, expanded: first.value, scans: 1 };
   const changeAt = (edit: number): PatchChange | undefined => changes[run.expanded.changeOf[edit] ?? 0];

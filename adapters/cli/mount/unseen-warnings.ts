@@ -1,5 +1,5 @@
 /**
- * Passes the warnings about secrets from a background upload to the next command for the same mount point. That upload
+ * Passes the warnings about files from a background upload to the next command for the same mount point. That upload
  * starts after `umount`, and can write only to the mount's log, which users rarely read after a success.
  */
 import { existsSync } from "node:fs";

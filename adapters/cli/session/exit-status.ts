@@ -89,6 +89,8 @@ export const SYSEXIT_BY_REASON = {
   other_cluster: SYSEXIT.unreachable,
   not_mounted: SYSEXIT.noInput,
   source_changed: SYSEXIT.local,
+  sensitive_file: SYSEXIT.data,
+  ignore_pattern: SYSEXIT.data,
   unknown_server: SYSEXIT.usage,
   ambiguous_server: SYSEXIT.usage,
   invalid_list: SYSEXIT.usage,

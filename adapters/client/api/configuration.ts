@@ -43,8 +43,9 @@ export async function loadConfiguration(options: api.ConnectOptions): Promise<Co
     const problem = validateHost(host);
     if (problem !== null) throw new CiruelaError("host", `${quoted(host)}: ${problem}; ${HOST_EXAMPLES}`);
   }
+  const { onWarning = emitWarning } = options;
   const warn: Configuration["warn"] = (code, message) =>
-    options.onWarning?.({ code, message: withOptionNames(message) });
+    onWarning({ code, message: withOptionNames(message) });
   const {
     cluster = project?.cluster ?? null,
     proxy = project?.proxy ?? undefined,
@@ -150,4 +151,8 @@ async function loadKeys(
       .replaceAll("no passphrase was given", "the option passphrase is missing or wrong") + hint;
   if (problem !== "" && given.length > 0) throw new CiruelaError("keys", problem);
   return { keys, warnings, keyProblem: problem || (keys.length === 0 ? NO_KEY_CAUSE : null) };
+}
+
+function emitWarning({ code, message }: api.Warning): void {
+  process.emitWarning(message, { type: "CiruelaWarning", ...(code !== null && { code }) });
 }

@@ -1,5 +1,5 @@
 /** Prints the notices of a deployment (`kernel/client/deployment/outcome.ts`). */
-import { type Finding, GUARDS } from "../../../kernel/client/deployment/guards.ts";
+import type { Finding } from "../../../kernel/client/deployment/guards.ts";
 import type { SignedImage } from "../../../kernel/client/deployment/history.ts";
 import type {
   RestoreObstacle,
@@ -13,6 +13,7 @@ import { unreachable } from "../../../kernel/core/base/assert.ts";
 import type { VPath } from "../../../kernel/core/model/ids.ts";
 import { releaseIdOf } from "../../../kernel/core/model/release.ts";
 import { pluralise } from "../../plural.ts";
+import { describeExposedFiles } from "../local/sensitive-files.ts";
 import { formatSignedBy, asDeployed } from "../read/version-history.ts";
 import { jsonObject } from "../report/json-schema.ts";
 import { printExpiryWarning } from "../report/notices/expiry-messages.ts";
@@ -27,7 +28,7 @@ import {
 } from "../report/operation-messages.ts";
 import type { ClientErrorCode } from "../report/reason-codes.ts";
 import { displayId, type Reporter, type Warning, printWarning } from "../report/reporter.ts";
-import { printable, shortId, shellQuote } from "../report/text-formatting.ts";
+import { printable, quoted, shortId, shellQuote, textOfPath } from "../report/text-formatting.ts";
 import { describeVersion } from "../report/version-label.ts";
 import { checkBaseSigner } from "../trust/check-base-signer.ts";
 import { describeSigner } from "../trust/identify-signer.ts";
@@ -161,6 +162,12 @@ export function printNotice(
     case "expiry_cancelled":
     case "cleanup_before_expiry":
       return printExpiryWarning(reporter, path, notice);
+    case "files_unchecked":
+      return warn(
+        "sensitive_unchecked",
+        `could not read ${id(notice.image)} in time to check it for secrets, such as private keys`,
+        notice.image,
+      );
     case "restored_as_kept":
       return warn(
         "not_retained",
@@ -187,7 +194,7 @@ export function printNotice(
 
 /** Returns the reason code and the cause of a finding, as a warning states them. */
 export function describeFinding(
-  { command, reporter }: PlaceContext,
+  { reporter }: PlaceContext,
   finding: Finding,
 ): readonly [ClientErrorCode | "excluded_file", string] {
   switch (finding.guard) {
@@ -196,12 +203,18 @@ export function describeFinding(
         SOURCE_EMPTY,
         `${displayId(reporter, finding.source)} ${EMPTINESS_PHRASES[finding.emptiness]}, so it empties the path`,
       ];
-    case "excluded": {
-      const effect =
-        GUARDS[command.intent].excluded === "omit"
-          ? "they are left out, so the image has another ID"
-          : "this version publishes them again; to remove them, use `ciruela patch --remove`";
-      return ["excluded_file", `the destination excludes ${formatFileSample(finding.files)}: ${effect}`];
+    case "excluded":
+      return [
+        "excluded_file",
+        `the destination excludes ${formatFileSample(finding.files)}: they are left out, so the image has another ID`,
+      ];
+    case "sensitive": {
+      const files = describeExposedFiles(finding.files, (path) => quoted(textOfPath(path)));
+      const id = displayId(reporter, finding.version.image);
+      return [
+        "sensitive_file",
+        `nothing was changed, because ${id} would publish ${files}, which the live version does not have`,
+      ];
     }
     case "stale":
       return [

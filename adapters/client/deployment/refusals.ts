@@ -220,11 +220,12 @@ function describeGuard(context: PlaceContext, finding: Finding): Refused {
   const [code, cause] = describeFinding(context, finding) as readonly [ClientErrorCode, string];
   if (!("version" in finding)) return errorResult(code, `${printable(path)}: ${cause}`);
   const { image } = finding.version;
-  const remedy = finding.isFallback
-    ? `a failed canary rollout would restore this version, so deploy ${describeCanarySetting(context.command).without} or roll back first, or check the files and use \`ciruela sync --canary\` with --replace SRC:DEST:${image}`
-    : intent === "promote"
-      ? `check its files, and name it with --version ${displayId(context.reporter, image)}`
-      : `deploy a trusted copy with \`ciruela sync\`, or check the files and run \`ciruela ${intent === "retry" ? "release retry" : "rollback"}\` with --to ${displayId(context.reporter, image)}`;
+  const remedy =
+    "isFallback" in finding && finding.isFallback
+      ? `a failed canary rollout would restore this version, so deploy ${describeCanarySetting(context.command).without} or roll back first, or check the files and use \`ciruela sync --canary\` with --replace SRC:DEST:${image}`
+      : intent === "promote"
+        ? `check its files, and name it with --version ${displayId(context.reporter, image)}`
+        : `deploy a trusted copy with \`ciruela sync\`, or check the files and run \`ciruela ${intent === "retry" ? "release retry" : "rollback"}\` with --to ${displayId(context.reporter, image)}`;
   if (finding.guard === "revoked")
     return errorResult(code, formatRevokedRefusal(path, image, finding.version, remedy));
   return errorResult(

@@ -19,7 +19,7 @@ import { createStatusClient } from "../connection/status-client.ts";
 import { precompose } from "../local/precompose.ts";
 import { excludingStorage, destinationRulesOf } from "../local/source-exclusions.ts";
 import { surveyWithRetry } from "../read/read-image.ts";
-import { warnAboutSensitiveFiles } from "../read/sensitive-version.ts";
+import { findStoredSecrets } from "../read/sensitive-version.ts";
 import { readVersionIndex } from "../read/version-history.ts";
 import { createLogClient, recordSettingsOf, submitPerformer } from "../records/record-tasks.ts";
 import { describeRetainFailure, describeUndeployedBuild } from "../report/notices/retain-messages.ts";
@@ -84,7 +84,7 @@ export class DeploymentSession {
     const exclude = excludingStorage(
       { exclude: [], ...command },
       reporter,
-      GUARDS.deploy.sensitive === "warn",
+      GUARDS.deploy.sensitive === "refuse",
       this.#rules,
     );
     this.storage = (disk) =>
@@ -260,8 +260,7 @@ export class DeploymentSession {
           this.#opened = opened.ok ? opened.value : null; // Otherwise the upload reports the blocks that it cannot read.
           return "" as RootName;
         }),
-      warnAboutSecrets: (place, version, read, tree) =>
-        at(place, (context) => warnAboutSensitiveFiles(context, version, read, tree)),
+      findSecrets: (place, stored) => at(place, (context) => findStoredSecrets(context, stored)),
       exclusionsOf: (source) =>
         createExclusionTest(this.#rules.get(source) ?? destinationRulesOf(command.project), precompose),
       compareCommits: (live, own) =>

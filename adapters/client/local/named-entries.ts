@@ -1,5 +1,5 @@
 /**
- * Decides whether the user has confirmed that an entry is meant to be published, which suppresses the warnings about it.
+ * Decides whether the user has confirmed that an entry is meant to be published, which overrides the refusals and warnings about it.
  *
  * Only a negated pattern that spells out the entry's name counts. A wildcard, as in the allowlist `!www/**`, also matches
  * files that its author has never seen.

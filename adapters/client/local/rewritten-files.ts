@@ -7,22 +7,11 @@
  */
 import { constants } from "node:fs";
 import { type ByteString, bytesOf } from "../../../kernel/core/base/text.ts";
-import { pathOf, sizeOf } from "../../../kernel/core/index/accessors.ts";
-import type { IndexBody } from "../../../kernel/core/index/builder.ts";
-import { KIND_LINK } from "../../../kernel/core/index/packed.ts";
 import type { ExclusionRules } from "../../../kernel/storage/source/exclusions.ts";
 import { readHead } from "../../process/io/open-file.ts";
 import { tryOr } from "../../process/io/os-error.ts";
+import type { EntryTable } from "./entry-table.ts";
 import { createConsentTest } from "./named-entries.ts";
-import type { SourceEntry } from "./sensitive-files.ts";
-
-/** The entries of a source by number, so that a path is built only for a file that is read. Only files have a size above 0. */
-export type EntryTable = {
-  readonly count: number;
-  readonly sizeAt: (at: number) => number;
-  readonly nameAt: (at: number) => string;
-  readonly pathAt: (at: number) => ByteString;
-};
 
 export type RewrittenFiles = {
   readonly bytecode: readonly ByteString[];
@@ -41,27 +30,6 @@ const WAL_MODE = { offset: 18, bytes: "\x02\x02" };
 /** A database consists of whole pages, whose size is a multiple of this. */
 const SQLITE_PAGE_BYTES_MIN = 512;
 const LIKELY_DATABASE_NAME = /db3?$|sqlite/i;
-
-export function tableOfTree(tree: IndexBody): EntryTable {
-  const { names: bytes, nameStarts } = tree;
-  const names = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString("latin1");
-  return {
-    count: tree.entryCount,
-    sizeAt: (at) => (tree.kinds[at] === KIND_LINK ? 0 : sizeOf(tree, at)),
-    nameAt: (at) => names.slice(nameStarts[at], nameStarts[at + 1]),
-    pathAt: (at) => pathOf(tree, at),
-  };
-}
-
-export function tableOfEntries(entries: readonly SourceEntry[]): EntryTable {
-  const pathAt = (at: number): ByteString => entries[at]?.path ?? ("" as ByteString);
-  return {
-    count: entries.length,
-    sizeAt: (at) => entries[at]?.size ?? 0,
-    nameAt: (at) => pathAt(at).slice(pathAt(at).lastIndexOf("/") + 1),
-    pathAt,
-  };
-}
 
 /** Returns the local file or the bytes of an entry. */
 type ContentLookup = (path: ByteString) => string | Uint8Array;

@@ -2,7 +2,8 @@
 import type { ByteString } from "../../../kernel/core/base/text.ts";
 import { printWarning, type Reporter, type Warning } from "../report/reporter.ts";
 import { quoted, shellQuote, textOfPath } from "../report/text-formatting.ts";
-import { findRewrittenFiles, type RewrittenFiles, tableOfEntries } from "./rewritten-files.ts";
+import { tableOfEntries } from "./entry-table.ts";
+import { findRewrittenFiles, type RewrittenFiles } from "./rewritten-files.ts";
 import { summariseNames } from "./sensitive-files.ts";
 
 /** A file's path in the version, and its content or the local file that has it. */

@@ -1,16 +1,18 @@
 /**
- * Applies exclusions to the directories that the user names, and reports on each scan.
+ * Applies exclusions to the directories that the user names, and refuses a source that would publish a secret.
  *
  * Only a walk that carries rules reads ignore files. The temporary directories of `edit`, `put-file`, `patch` and mounts
  * are therefore uploaded whole, even if they contain a `.ciruelaignore`.
  */
 import { existsSync, realpathSync } from "node:fs";
 import { join, resolve } from "node:path";
-import { type Result, errorResult, okResult } from "../../../kernel/core/base/result.ts";
+import type { ExposedFile } from "../../../kernel/client/deployment/guards.ts";
+import { type ErrorResult, type Result, errorResult, okResult } from "../../../kernel/core/base/result.ts";
 import { type ByteString, byteStringOfText } from "../../../kernel/core/base/text.ts";
 import { fileCount } from "../../../kernel/core/index/accessors.ts";
 import {
   type AppliedExclusions,
+  createExclusionTest,
   type ExclusionRules,
   IGNORE_FILE_NAME,
   parseIgnoreFile,
@@ -20,23 +22,20 @@ import type { DiskResult } from "../../../kernel/storage/disk-results.ts";
 import { readTextFile } from "../../config/text-file.ts";
 import { pathWithin } from "../../process/io/path-within.ts";
 import type { Storage } from "../../runtime/ports.ts";
-import { findPatternMistake, type PatternMistake } from "../input/exclude-pattern.ts";
 import { jsonObject } from "../report/json-schema.ts";
 import { type Reporter, printWarning } from "../report/reporter.ts";
-import { printable, quoted, textOfPath } from "../report/text-formatting.ts";
+import { printable, quoted, shellQuote, textOfPath } from "../report/text-formatting.ts";
 import { CLUSTERS_DIRECTORY_NAME, PROJECT_FILE_NAME } from "../project/target.ts";
 import type { UploadSettings } from "../settings.ts";
 import type { WARNING_REASONS } from "../report/warning-codes.ts";
 import { findDanglingLinks, LEAVES_SOURCE } from "./dangling-links.ts";
-import { baseDirectoryOf, createPatternCorrector } from "./ineffective-patterns.ts";
-import { type EntryTable, findRewrittenFiles, tableOfTree } from "./rewritten-files.ts";
-import {
-  findSensitiveEntries,
-  type SourceEntry,
-  summariseNames,
-  suspectEntriesOf,
-} from "./sensitive-files.ts";
-import { listedEntryOf, listingOf, type SourceListing } from "./source-listing.ts";
+import { tableOfTree } from "./entry-table.ts";
+import { describePatternMistakes } from "./pattern-mistakes.ts";
+import { precompose } from "./precompose.ts";
+import { findRewrittenFiles } from "./rewritten-files.ts";
+import { describeExposedFiles, summariseNames } from "./sensitive-files.ts";
+import { listingOf, type SourceListing } from "./source-listing.ts";
+import { findSourceSecrets, type ScannedSource } from "./source-secrets.ts";
 import { describeRewrittenFiles } from "./rewritten-warnings.ts";
 
 export type ExclusionOptions = Pick<UploadSettings, "project" | "copyOutsideLinks"> & {
@@ -45,19 +44,19 @@ export type ExclusionOptions = Pick<UploadSettings, "project" | "copyOutsideLink
 };
 
 /** The outcome of scanning one directory with exclusions. */
-export type ExclusionReport = AppliedExclusions & {
-  readonly source: string;
-  /** Where the source is placed within the version, such as `/assets`, or empty at its root. */
-  readonly prefix: string;
-  readonly listing: SourceListing;
-  /** The included entries that may be sensitive. */
-  readonly suspects: Iterable<SourceEntry>;
-  readonly table: EntryTable;
-  readonly hasFiles: boolean;
-};
+export type ExclusionReport = AppliedExclusions &
+  ScannedSource & {
+    /** Where the source is placed within the version, such as `/assets`, or empty at its root. */
+    readonly prefix: string;
+    readonly listing: SourceListing;
+    readonly hasFiles: boolean;
+  };
+
+export type SourceRefusal = ErrorResult<"sensitive_file" | "ignore_pattern">;
 
 const ROOT = "/" as ByteString;
-const MISTAKES_SHOWN_MAX = 10;
+/** Every other pattern takes precedence over this list. */
+const GIT_DATA = listOf([".git" as ByteString], "");
 
 /**
  * Returns the rules that apply before a source is read: the options, and the ignore files above the source, up to the
@@ -72,7 +71,7 @@ export function loadExclusionRules(
   const parts = ((existsSync(source) ? innerPath(top, source) : null) ?? "")
     .split("/")
     .filter((part) => part !== "");
-  const files: PatternList[] = [];
+  const files = [GIT_DATA];
   // The ignore file in a cluster directory excludes its files, but cannot exclude the directory itself.
   if (existsSync(join(source, CLUSTERS_DIRECTORY_NAME)))
     files.push(listOf([byteStringOfText(`/${CLUSTERS_DIRECTORY_NAME}/`)], ""));
@@ -126,7 +125,7 @@ export function readIgnoreFile(file: string): Result<readonly ByteString[] | nul
 }
 
 /**
- * Returns a wrapper for the storage port that adds the rules to every walk, and reports on its result.
+ * Returns a wrapper for the storage port that adds the rules to every walk, and fails a walk whose result must not be published.
  *
  * @param publishes false if the command only compares the source
  * @param applied receives the rules of each source
@@ -137,7 +136,7 @@ export function excludingStorage(
   publishes = true,
   applied?: Map<string | null, ExclusionRules>,
 ): (disk: Storage) => Storage {
-  const report = createExclusionReporter(options, reporter, publishes);
+  const review = createSourceReviewer(options, reporter, publishes);
   return (disk) => ({
     run(request, done) {
       if (request.kind !== "walk") return disk.run(request, done);
@@ -145,42 +144,35 @@ export function excludingStorage(
       const rules = loadExclusionRules(source, options);
       if (!rules.ok) return void setImmediate(done, rules satisfies DiskResult);
       disk.run({ ...request, rules: rules.value }, (result) => {
-        if (result.ok && result.value.kind === "tree" && result.value.exclusions !== undefined) {
-          const { tree, exclusions } = result.value;
-          applied?.set(source, exclusions.rules);
-          const [listing, suspects, table] = [listingOf(tree), suspectEntriesOf(tree), tableOfTree(tree)];
-          report({
-            source,
-            prefix: "",
-            ...exclusions,
-            listing,
-            suspects,
-            table,
-            hasFiles: fileCount(tree) > 0,
-          });
-        }
-        done(result);
+        if (!result.ok || result.value.kind !== "tree" || result.value.exclusions === undefined)
+          return done(result);
+        const { tree, exclusions, closed } = result.value;
+        applied?.set(source, exclusions.rules);
+        const views = { listing: listingOf(tree), table: tableOfTree(tree), hasFiles: fileCount(tree) > 0 };
+        done(review({ source, prefix: "", ...exclusions, closed, ...views }) ?? result);
       });
     },
   });
 }
 
-/** Returns a function that prints warnings and, in a dry run, the excluded entries. A rescan repeats nothing. */
-export function createExclusionReporter(
+/**
+ * Returns a function that prints warnings and, in a dry run, the excluded entries, and returns the reason to refuse the
+ * source, if any. A rescan repeats no message.
+ */
+export function createSourceReviewer(
   { dryRun = false, project, copyOutsideLinks }: ExclusionOptions,
   reporter: Reporter,
   publishes = true,
-): (report: ExclusionReport) => void {
+): (report: ExclusionReport) => SourceRefusal | null {
   const printed = new Set<string>();
   const isNew = (line: string): boolean => !printed.has(line) && printed.add(line).has(line);
   const warn = (reason: keyof typeof WARNING_REASONS, message: string): void => {
     if (isNew(message)) printWarning(reporter, { reason, message });
   };
   return (report) => {
-    const { source, prefix, rules, excluded, listing, suspects, hasFiles } = report;
+    const { source, prefix, rules, excluded, listing, hasFiles } = report;
     const localPath = (path: ByteString): string => join(source, textOfPath(path));
-    for (const message of describeMistakes(report, project?.directory ?? "."))
-      warn("ignore_pattern", message);
+    const mistakes = describePatternMistakes(report, project?.directory ?? ".");
     for (const path of dryRun ? excluded : []) {
       const line = `excluded ${printable(localPath(path))}`;
       if (isNew(line)) reporter.data(line, jsonObject("excluded", { source, path: textOfPath(path) }));
@@ -190,7 +182,16 @@ export function createExclusionReporter(
         "ignore_pattern",
         `${quoted(source)}: the exclusions leave no files; --dry-run lists what is excluded`,
       );
-    if (!publishes) return;
+    if (!publishes) {
+      for (const message of mistakes) warn("ignore_pattern", message);
+      return null;
+    }
+    const secrets = findSourceSecrets(report, copyOutsideLinks === true);
+    if (secrets.length + mistakes.length > 0)
+      return describeRefusal(report, secrets, mistakes, project !== undefined);
+    const omitted = dryRun ? [] : findOmittedGitData(report);
+    const note = `note: the scan leaves out Git data: ${summariseNames(omitted, (path) => quoted(localPath(path)))}; to deploy it, add the pattern !.git`;
+    if (omitted.length > 0 && isNew(note)) reporter.note(note);
     const verb = dryRun ? "would publish" : "publishing";
     const links = findDanglingLinks(source, listing, report, prefix);
     if (links.length > 0) {
@@ -209,50 +210,35 @@ export function createExclusionReporter(
     const rewritten = findRewrittenFiles(source, report.table, rules);
     for (const { reason, message } of describeRewrittenFiles(rewritten, localPath, source, dryRun))
       warn(reason, message);
-    const unused =
-      project === undefined && existsSync(PROJECT_FILE_NAME)
-        ? ` (the exclusions in ${PROJECT_FILE_NAME} apply only if you use --target instead of a host)`
-        : "";
-    for (const [{ description, remedy }, paths] of findSensitiveEntries(source, suspects, rules)) {
-      const names = summariseNames(paths, (path) => quoted(localPath(path)));
-      warn("sensitive_file", `${verb} ${description}: ${names}; ${remedy}${unused}`);
-    }
+    return null;
   };
 }
 
-/** Describes the patterns that probably do not match what was intended, up to a limit. */
-function describeMistakes(
-  { source, rules, excluded, listing }: ExclusionReport,
-  top: string,
-): readonly string[] {
-  const entries = { included: listing.entries, excluded: excluded.map(listedEntryOf) };
-  const messages: string[] = [];
-  for (const list of [...rules.overrides, ...rules.files]) {
-    const base = baseDirectoryOf(source, list);
-    const file = rules.overrides.includes(list) ? null : printable(join(base, IGNORE_FILE_NAME));
-    const correct = createPatternCorrector(source, list, entries, top);
-    const describeEffect = (bytes: ByteString): PatternMistake | null => {
-      const correction = correct(bytes);
-      if (correction === null) return null;
-      const [pattern, example] = [quoted(textOfPath(correction.pattern)), textOfPath(correction.example)];
-      const advice = `${pattern} to match ${quoted(join(source, example))}`;
-      return correction.mistake === "list"
-        ? {
-            what: "matches nothing, because it is not a list",
-            remedy: `write one pattern for each, such as ${advice}`,
-          }
-        : { what: `matches nothing, because it is relative to ${quoted(base)}`, remedy: `use ${advice}` };
-    };
-    for (const [at, bytes] of list.patterns.entries()) {
-      if (messages.length === MISTAKES_SHOWN_MAX) return messages;
-      const pattern = Buffer.from(bytes, "latin1").toString("utf8");
-      if (/^\s*(?:#|$)|\r/.test(pattern)) continue;
-      // The parsers of the command line and the project file have already rejected misspelt patterns.
-      const mistake = (file === null ? null : findPatternMistake(pattern)) ?? describeEffect(bytes);
-      const place = file === null ? "" : `${file}:${at + 1}: `;
-      if (mistake !== null)
-        messages.push(`${place}the pattern ${quoted(pattern)} ${mistake.what}: ${mistake.remedy}`);
-    }
-  }
-  return messages;
+/** Returns the entries that only the built-in pattern excludes. */
+function findOmittedGitData({ rules, excluded }: ExclusionReport): readonly ByteString[] {
+  // The rules have passed through a thread, so the built-in list is known only by its position.
+  const isExcludedByUser = createExclusionTest({ ...rules, files: rules.files.slice(1) }, precompose);
+  return excluded.filter((path) => /\/\.git\/?$/.test(path) && !isExcludedByUser(path));
+}
+
+function describeRefusal(
+  { source }: ExclusionReport,
+  secrets: readonly ExposedFile[],
+  mistakes: readonly string[],
+  hasTarget: boolean,
+): SourceRefusal {
+  const [first] = secrets;
+  if (first === undefined)
+    return errorResult("ignore_pattern", `nothing was uploaded: ${mistakes.join("; ")}`);
+  const files = describeExposedFiles(secrets, (path) => quoted(join(source, textOfPath(path))));
+  const unused =
+    !hasTarget && existsSync(PROJECT_FILE_NAME)
+      ? ` (the exclusions in ${PROJECT_FILE_NAME} apply only if you use --target instead of a host)`
+      : "";
+  const example = printable(shellQuote(`!${textOfPath(first.path).replace(/[*?[\\]| $/g, "\\$&")}`));
+  const remedy = `exclude them with --exclude or in .ciruelaignore${unused}, or publish a file on purpose with a negated pattern such as ${example}`;
+  return errorResult(
+    "sensitive_file",
+    `nothing was uploaded, because that would publish ${[files, ...mistakes, remedy].join("; ")}`,
+  );
 }

@@ -55,7 +55,8 @@ export type PatchSettings = UploadSettings &
     readonly skipsUnchanged?: boolean;
   };
 
-type PatchErrorCode = ReadErrorCode | "usage" | "keys" | "source" | "source_changed";
+type PatchErrorCode =
+  ReadErrorCode | "usage" | "keys" | "source" | "source_changed" | "sensitive_file" | "ignore_pattern";
 /** With `retry`, the attempt starts again from reading the current version. */
 export type PatchStep<Value> = Result<Value, PatchErrorCode> | "retry";
 

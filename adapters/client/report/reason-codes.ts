@@ -232,6 +232,14 @@ export const SOURCE_REASONS = {
     "if that is intended, add `--allow-empty`; to deploy the targets of links, add `--copy-outside-links`",
   ],
   ignore_file: ["a `.ciruelaignore` file cannot be used", "fix the problem described in the message"],
+  ignore_pattern: [
+    "an exclusion pattern does not match what was intended, so it would publish what it was written to exclude",
+    "correct the pattern as the message describes, and check the result with `--dry-run`",
+  ],
+  sensitive_file: [
+    "the command would publish a [secret](exclusions.md#sensitive-files), or restore a file that the destination excludes",
+    "exclude the file, or publish it on purpose with a negated pattern such as `!.env`, with `put-file`, or by naming the stored version",
+  ],
   index_not_text: [
     "a file name is not valid UTF-8, which crashes 0.6.12 servers",
     "rename the file, or upgrade those servers first",

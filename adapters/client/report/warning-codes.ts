@@ -73,7 +73,7 @@ export const WARNING_REASONS = {
     "upgrade the servers that the message names",
   ],
   sensitive_unchecked: [
-    "the version to restore could not be read in time, so it was not fully checked for sensitive files",
+    "the version to restore could not be read in time, so it was not checked for sensitive files",
     "review its files with `ciruela diff` or `ciruela ls`",
   ],
   repeated_option: [
@@ -148,13 +148,9 @@ export const WARNING_REASONS = {
     "the source changed while it was being read, so the client is scanning it again",
     "finish the build before the upload starts",
   ],
-  sensitive_file: [
-    "the source, a mount's changes or the restored version include `.git`, a `.env` file, a private key or a misnamed `.ciruelaignore`",
-    "exclude it, or add a negated pattern such as `!.env` if it is meant to be published",
-  ],
   excluded_file: [
-    "a stored version has files that the destination excludes; `promote` leaves them out, and a rollback publishes them",
-    "exclude them from the source of a promotion too, or remove them with `ciruela patch --remove`",
+    "`promote` has left out files that the destination excludes",
+    "exclude them from the source of the promotion too",
   ],
   dangling_link: [
     "a symbolic link leaves the source, or points to an excluded path",
@@ -181,7 +177,7 @@ export const WARNING_REASONS = {
     "run `PRAGMA journal_mode=DELETE` on it, or name it in a negated pattern if its readers use `immutable=1`",
   ],
   ignore_pattern: [
-    "an exclusion pattern probably does not match what was intended",
+    "the exclusions leave no files, or `audit` has found a mistaken pattern",
     "follow the advice in the message, and check the result with `--dry-run`",
   ],
   executable_bits: [

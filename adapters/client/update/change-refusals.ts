@@ -1,6 +1,7 @@
 /** The messages for a change that a guard has refused (`kernel/client/update/change-guards.ts`). */
 import type { ChangeRefusal, EmptiedTree } from "../../../kernel/client/update/change-guards.ts";
 import { SOURCE_EMPTY } from "../../../kernel/client/upload/uploader.ts";
+import { assert } from "../../../kernel/core/base/assert.ts";
 import { pluralise } from "../../plural.ts";
 import { printable } from "../report/text-formatting.ts";
 import { describeRefusedBase } from "../trust/check-base-signer.ts";
@@ -11,6 +12,10 @@ export type RefusalMessage = {
 };
 
 export async function describeChangeRefusal(path: string, refusal: ChangeRefusal): Promise<RefusalMessage> {
+  assert(
+    refusal.guard !== "sensitive",
+    "a command other than a mount's commit screens its files before it starts",
+  );
   return refusal.guard === "empty"
     ? { code: SOURCE_EMPTY, message: describeEmptiedTree("the new version", path, refusal) }
     : describeRefusedBase(path, refusal.base);

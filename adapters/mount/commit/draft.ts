@@ -12,10 +12,10 @@ export type Draft = {
   readonly entries: readonly DraftEntry[];
   readonly isChanged: boolean;
   /**
-   * New and changed entries that other users cannot read locally, but will be able to read on the servers. As in an
+   * The modes of new and changed entries that other users cannot read locally, but will be able to read on the servers. As in an
    * ordinary upload, entries below a listed directory are omitted.
    */
-  readonly privatePaths: readonly ByteString[];
+  readonly privateModes: ReadonlyMap<ByteString, number>;
 };
 
 export type DraftEntry =

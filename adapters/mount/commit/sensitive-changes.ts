@@ -1,49 +1,53 @@
 /**
- * Finds secrets, and files that their readers rewrite, among the files that a mount's commit adds, renames or rewrites, as after `cp -r` of a working copy.
- * Files that the mounted version already has are public, and a warning about them would accompany every commit.
+ * Finds secrets, and files that their readers rewrite, among the files that a mount's commit adds, renames or rewrites, as
+ * after `cp -r` of a working copy.
  */
+import type { ExposedFile } from "../../../kernel/client/deployment/guards.ts";
 import type { ByteString } from "../../../kernel/core/base/text.ts";
-import {
-  findSensitiveEntries,
-  type SourceEntry,
-  summariseNames,
-} from "../../client/local/sensitive-files.ts";
+import { tableOfTree } from "../../client/local/entry-table.ts";
+import { createPackageTest } from "../../client/local/installed-packages.ts";
+import { findOwnerOnlyEntries } from "../../client/local/permission-exposure.ts";
+import { describeNamedFiles } from "../../client/local/rewritten-warnings.ts";
+import { examineSuspects, listSuspects, readSuspect } from "../../client/local/sensitive-files.ts";
 import type { Warning } from "../../client/report/reporter.ts";
-import { quoted, textOfPath } from "../../client/report/text-formatting.ts";
 import type { ChangedTree } from "./changed-tree.ts";
 import type { Draft } from "./draft.ts";
-import { describeNamedFiles } from "../../client/local/rewritten-warnings.ts";
 
-const NO_RULES = { files: [], overrides: [] };
-
-/** @param directory the mount point */
 export function findSensitiveChanges(
-  { directory, path }: { readonly directory: string; readonly path: string },
   draft: Draft,
-  { moved }: Pick<ChangedTree, "moved">,
-): readonly Warning[] {
-  const renamed = new Set(moved.map((each) => each.path));
-  const suspects = new Map<ByteString, SourceEntry>();
-  const dataFiles = new Map<ByteString, string>();
-  for (const entry of draft.entries) {
-    if (entry.kind !== "file" || (entry.base !== null && entry.local === null && !renamed.has(entry.path)))
-      continue;
-    const at = entry.path.indexOf("/.git/");
-    const suspect =
-      at < 0 ? entry : { path: entry.path.slice(0, at + "/.git".length) as ByteString, size: null };
-    suspects.set(suspect.path, suspect);
-    if (entry.local !== null) dataFiles.set(entry.path, entry.local.file);
-  }
-  const found = findSensitiveEntries((file) => dataFiles.get(file) ?? null, suspects.values(), NO_RULES);
-  const local = [...dataFiles].map(([file, content]) => ({
-    path: file,
-    size: suspects.get(file)?.size ?? 0,
-    content,
-  }));
-  const secrets = Array.from(found, ([{ description }, files]): Warning => {
-    const names = summariseNames(files, (file) => quoted(directory.replace(/\/+$/, "") + textOfPath(file)));
-    const message = `publishing ${description}: ${names}; if this is not intended, remove them and commit again, or use \`ciruela patch --remove\``;
-    return { reason: "sensitive_file", message, path };
+  { tree }: Pick<ChangedTree, "tree">,
+): readonly ExposedFile[] {
+  const table = tableOfTree(tree);
+  const isInstalled = createPackageTest(table);
+  const written = new Map(listWrittenFiles(draft).map(({ path, content }) => [path, content]));
+  // The content of a file without local data is public already. The guard decides about its name.
+  const isExempt = (path: ByteString): boolean =>
+    isInstalled(path) || !(written.has(path) || /\/\.[^/]*$/.test(path));
+  const secrets = examineSuspects(listSuspects(table, isExempt), (path) => {
+    const file = written.get(path);
+    return file === undefined ? "" : readSuspect(file);
   });
-  return [...secrets, ...describeNamedFiles(local).map((warning) => ({ ...warning, path }))];
+  const reported = new Set(secrets.map(({ path }) => path));
+  const ownerOnly = findOwnerOnlyEntries(
+    table,
+    [...draft.privateModes.keys()],
+    (path) => draft.privateModes.get(path) ?? 0,
+  )
+    .filter((path) => !reported.has(path) && !isInstalled(path))
+    .map((path): ExposedFile => ({ path, cause: "owner_only" }));
+  return [...secrets, ...ownerOnly];
+}
+
+export function describeRewrittenChanges(path: string, draft: Draft): readonly Warning[] {
+  return describeNamedFiles(listWrittenFiles(draft)).map((warning) => ({ ...warning, path }));
+}
+
+function listWrittenFiles({
+  entries,
+}: Draft): readonly { path: ByteString; size: number; content: string }[] {
+  return entries.flatMap((entry) =>
+    entry.kind === "file" && entry.local !== null
+      ? [{ path: entry.path, size: entry.size, content: entry.local.file }]
+      : [],
+  );
 }

@@ -1,20 +1,13 @@
 /** Applies the guards (`guards.ts`) during a deployment: collects the findings, and reports those that only warn. */
-import type { ByteString } from "../../core/base/text.ts";
-import { pathOf } from "../../core/index/accessors.ts";
-import type { IndexBody } from "../../core/index/builder.ts";
-import { KIND_DIRECTORY } from "../../core/index/packed.ts";
-import { ownTreeOf, readManifest } from "../../core/index/retain-manifest.ts";
-import { selectEntries } from "../../core/index/trees/select.ts";
 import type { ReadResult } from "../read/state.ts";
 import { type UpdateRoutine, remainingTime, runTask, outsideDeadline } from "../update/routine.ts";
 import type { UploadMode, UploadJob } from "../upload/state.ts";
 import { emptiesPath, type Emptiness } from "./empty-tree.ts";
-import { type Finding, type Intent, judgeFindings, GUARDS, findVersionFaults } from "./guards.ts";
-import { type SignedImage, type HistoryVersion, UNKNOWN_SIGNER } from "./history.ts";
+import { type Finding, type Intent, judgeFindings, findVersionFaults } from "./guards.ts";
+import { type SignedImage, UNKNOWN_SIGNER } from "./history.ts";
 import type { DeploymentRefusal, PathView, Place } from "./outcome.ts";
 import { planRollout } from "./plan.ts";
 import { type DeploymentRun, wallTime } from "./request.ts";
-import { filesOf } from "./retain/retain-plan.ts";
 
 const CURRENT_READ_TIMEOUT_MS = 30_000;
 
@@ -42,8 +35,12 @@ export function checkSigner(
   return null;
 }
 
-export function* readCurrent(run: DeploymentRun, { cluster }: Place): UpdateRoutine<ReadResult> {
-  const deadlineMs = Math.min(CURRENT_READ_TIMEOUT_MS, yield* remainingTime(run.deadline));
+export function* readCurrent(
+  run: DeploymentRun,
+  { cluster }: Place,
+  timeoutMs = CURRENT_READ_TIMEOUT_MS,
+): UpdateRoutine<ReadResult> {
+  const deadlineMs = Math.min(timeoutMs, yield* remainingTime(run.deadline));
   return yield* runTask("read", {
     entryPoints: cluster.entryPoints,
     wanted: { kind: "index" },
@@ -65,37 +62,6 @@ export function* checkEmpty(
   return (yield* outsideDeadline(run, run.host.confirm(place, finding)))
     ? null
     : checkFindings(run, place, [finding]);
-}
-
-/** Checks the files of a stored version, and returns those that the user's exclusions leave. */
-export function* checkStoredFiles(
-  run: DeploymentRun,
-  place: Place,
-  version: HistoryVersion,
-  read: ReadResult,
-): UpdateRoutine<IndexBody | null> {
-  const rules = GUARDS[run.request.intent];
-  let tree: IndexBody | null = null;
-  if (read.ok) {
-    const { index } = read;
-    const own = rules.excluded === "omit" ? ownTreeOf(index) : index;
-    const isExcluded = run.host.exclusionsOf(null);
-    const files = filesOf(own).filter(isExcluded);
-    if (files.length > 0) checkFindings(run, place, [{ guard: "excluded", files }]);
-    // The image keeps its ID unless it has files that must not be published.
-    const isWhole = rules.excluded !== "omit" || files.length + (readManifest(index)?.files.size ?? 0) === 0;
-    tree = isWhole
-      ? index
-      : selectEntries(
-          own,
-          (entry) =>
-            !isExcluded(
-              (pathOf(own, entry) + (own.kinds[entry] === KIND_DIRECTORY ? "/" : "")) as ByteString,
-            ),
-        );
-  }
-  if (rules.sensitive === "warn") yield* run.host.warnAboutSecrets(place, version, read, tree);
-  return tree;
 }
 
 /** Plans a canary rollout, and checks the version that the user signs as its rollback. */

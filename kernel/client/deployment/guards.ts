@@ -13,6 +13,24 @@ import type { SurveyedServer } from "../survey/state.ts";
 import type { Emptiness } from "./empty-tree.ts";
 import type { SignedImage, VersionHistory, HistoryVersion } from "./history.ts";
 
+/** Why a file must not be published by accident. `unchecked` is a file that may be a key, and could not be read. */
+export type ExposureCause =
+  | "git"
+  | "environment"
+  | "private_key"
+  | "cluster_key"
+  | "credential"
+  | "misnamed_ignore_file"
+  | "owner_only"
+  | "excluded"
+  | "unchecked";
+export type ExposedFile = { readonly path: ByteString; readonly cause: ExposureCause };
+
+/** Returns true if another file at the same path may be harmless, as `.npmrc` is without a token. */
+export function isSensitiveByContent({ cause }: ExposedFile): boolean {
+  return cause === "private_key" || cause === "cluster_key" || cause === "credential";
+}
+
 export type Finding =
   /** The content has nothing to read. `current` is the version that it replaces, which has files or cannot be read. */
   | {
@@ -22,6 +40,8 @@ export type Finding =
       readonly current: ReadResult | null;
     }
   | { readonly guard: "excluded"; readonly files: readonly ByteString[] }
+  /** The files of a stored version that the live version does not have. They include the excluded ones, if those are refused. */
+  | { readonly guard: "sensitive"; readonly version: SignedImage; readonly files: readonly ExposedFile[] }
   | {
       readonly guard: "deleted" | "revoked" | "unverified";
       readonly version: SignedImage;
@@ -33,9 +53,10 @@ export type FindingOf<Guard> = Extract<Finding, { guard: Guard }>;
 
 /** The user overrides `refuse` by naming the version or the files, or with `--allow-empty`. `omit` leaves the files out. */
 type GuardRules = Readonly<
-  Record<Exclude<Finding["guard"], "excluded">, "refuse" | "warn" | "allow"> & {
-    sensitive: "warn" | "allow";
-    excluded: "omit" | "warn" | "allow";
+  Record<Exclude<Finding["guard"], "sensitive" | "excluded">, "refuse" | "warn" | "allow"> & {
+    // A warning does not prevent a leak, so these two have no such cell.
+    sensitive: "refuse" | "allow";
+    excluded: "omit" | "refuse" | "allow";
   }
 >;
 /** `change` concerns files that the user names one by one, `put_tree` a patch that adds a directory, and `mount` a commit. */
@@ -44,14 +65,14 @@ export type Intent = "deploy" | "promote" | ChangeIntent | "rollback" | "retry" 
 
 // biome-ignore format: a table
 export const GUARDS: Readonly<Record<Intent, GuardRules>> = {
-  deploy:   { empty: "refuse", sensitive: "warn",  excluded: "omit",  deleted: "refuse", revoked: "refuse", unverified: "refuse", stale: "allow" },
-  promote:  { empty: "refuse", sensitive: "warn",  excluded: "omit",  deleted: "refuse", revoked: "refuse", unverified: "refuse", stale: "warn" },
-  change:   { empty: "allow",  sensitive: "allow", excluded: "allow", deleted: "allow",  revoked: "refuse", unverified: "refuse", stale: "allow" },
-  put_tree: { empty: "allow",  sensitive: "warn",  excluded: "omit",  deleted: "allow",  revoked: "refuse", unverified: "refuse", stale: "allow" },
-  mount:    { empty: "refuse", sensitive: "warn",  excluded: "allow", deleted: "allow",  revoked: "refuse", unverified: "refuse", stale: "allow" },
-  rollback: { empty: "warn",   sensitive: "warn",  excluded: "warn",  deleted: "allow",  revoked: "refuse", unverified: "refuse", stale: "warn" },
-  retry:    { empty: "warn",   sensitive: "warn",  excluded: "warn",  deleted: "refuse", revoked: "refuse", unverified: "allow",  stale: "warn" },
-  stop:     { empty: "warn",   sensitive: "warn",  excluded: "warn",  deleted: "refuse", revoked: "refuse", unverified: "refuse", stale: "warn" },
+  deploy:   { empty: "refuse", sensitive: "refuse", excluded: "omit",   deleted: "refuse", revoked: "refuse", unverified: "refuse", stale: "allow" },
+  promote:  { empty: "refuse", sensitive: "refuse", excluded: "omit",   deleted: "refuse", revoked: "refuse", unverified: "refuse", stale: "warn" },
+  change:   { empty: "allow",  sensitive: "allow",  excluded: "allow",  deleted: "allow",  revoked: "refuse", unverified: "refuse", stale: "allow" },
+  put_tree: { empty: "allow",  sensitive: "refuse", excluded: "omit",   deleted: "allow",  revoked: "refuse", unverified: "refuse", stale: "allow" },
+  mount:    { empty: "refuse", sensitive: "refuse", excluded: "allow",  deleted: "allow",  revoked: "refuse", unverified: "refuse", stale: "allow" },
+  rollback: { empty: "warn",   sensitive: "refuse", excluded: "refuse", deleted: "allow",  revoked: "refuse", unverified: "refuse", stale: "warn" },
+  retry:    { empty: "warn",   sensitive: "refuse", excluded: "refuse", deleted: "refuse", revoked: "refuse", unverified: "allow",  stale: "warn" },
+  stop:     { empty: "warn",   sensitive: "refuse", excluded: "refuse", deleted: "refuse", revoked: "refuse", unverified: "refuse", stale: "warn" },
 };
 
 /** Returns the guards that a stored version trips. */

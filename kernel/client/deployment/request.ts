@@ -11,7 +11,7 @@ import type { CanaryStep } from "../survey/canary-groups.ts";
 import type { ListedSigning } from "../survey/history-page.ts";
 import { type UpdateRoutine, currentTime } from "../update/routine.ts";
 import type { UploadJob, UploaderConfig } from "../upload/state.ts";
-import type { FindingOf } from "./guards.ts";
+import type { ExposedFile, FindingOf } from "./guards.ts";
 import type { VersionSigner, HistoryVersion } from "./history.ts";
 import type { DeploymentNotice, Place, TestFailure } from "./outcome.ts";
 
@@ -70,6 +70,13 @@ export type DeploymentRequest = DeploymentOptions &
 
 export type ReadVersion = Extract<ReadResult, { ok: true }>;
 
+/** The files in `tree` of a stored version, which the servers in `sources` can supply. */
+export type StoredFiles = {
+  readonly read: ReadVersion;
+  readonly tree: IndexBody;
+  readonly sources: readonly string[];
+};
+
 /** The live commit, according to the local repository. */
 export type CommitFacts = {
   /** Its relation to the commit that is being deployed. A shallow clone may be missing the commits between the two. */
@@ -92,13 +99,8 @@ export type DeploymentHost = {
   signRecord(place: Place, payload: Uint8Array): UpdateRoutine<readonly SignedPayload[]>;
   /** Returns a source from which uploads can read the files of a stored version. */
   open(place: Place, version: HistoryVersion, read: ReadVersion): UpdateRoutine<RootName>;
-  /** Examines the files in `tree` of a stored version, and warns about keys and other secrets. */
-  warnAboutSecrets(
-    place: Place,
-    version: HistoryVersion,
-    read: ReadResult,
-    tree: IndexBody | null,
-  ): UpdateRoutine<void>;
+  /** Returns the keys and other secrets among the files, except those that the user's patterns name. */
+  findSecrets(place: Place, stored: StoredFiles): UpdateRoutine<readonly ExposedFile[]>;
   /** Returns the user's exclusions for a source that has been scanned, or those of the destination alone. */
   exclusionsOf(source: RootName | null): (file: ByteString) => boolean;
   /** Looks up the commit `live` in the project's repository. Returns null if that does not have it. */

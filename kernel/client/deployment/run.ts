@@ -26,14 +26,7 @@ import {
   type UploadsResult,
 } from "../update/routine.ts";
 import type { UploadJob } from "../upload/state.ts";
-import {
-  checkEmpty,
-  checkRollout,
-  checkFindings,
-  checkSigner,
-  checkStoredFiles,
-  readCurrent,
-} from "./checks.ts";
+import { checkEmpty, checkRollout, checkFindings, checkSigner, readCurrent } from "./checks.ts";
 import { emptinessOf } from "./empty-tree.ts";
 import {
   atPlace,
@@ -66,6 +59,7 @@ import { preparedTreeOf } from "./retain/retain-plan.ts";
 import { deployWithRetention } from "./retain/two-steps.ts";
 import { runRelease } from "./release/run-release.ts";
 import { concludeDeployment } from "./conclude.ts";
+import { checkExposure, omitExcludedFiles } from "./stored-files.ts";
 import { uploadJobs, concludeSteps, retainsNothing } from "./upload-steps.ts";
 import { COMPLETE_BUILD, type Origin } from "../../core/model/origin.ts";
 
@@ -268,7 +262,10 @@ function* promote(
   const deadlineMs = Math.min(SOURCE_READ_TIMEOUT_MS, yield* remainingTime(run.deadline));
   const read = yield* atPlace(from, runTask("index", { version, deadlineMs }));
   if (!read.ok) return refuse(from, { kind: "unreadable", error: read });
-  const build = (yield* checkStoredFiles(run, from, version, read)) ?? read.index;
+  const build = omitExcludedFiles(run, from, read);
+  const stored = { place: from, version, read, tree: build };
+  const exposure = request.version === null ? yield* checkExposure(run, stored, place) : null;
+  if (exposure !== null) return refuse(place, exposure);
   if (request.dryRun === true) return { kind: "build_planned", build };
 
   const emptiness = mode === "replace" && request.allowEmpty !== true ? emptinessOf(build) : null;

@@ -12,9 +12,15 @@ import { pathOf } from "../../core/index/accessors.ts";
 import type { IndexBody } from "../../core/index/builder.ts";
 import { KIND_DIRECTORY } from "../../core/index/packed.ts";
 import type { VPath } from "../../core/model/ids.ts";
-import type { TreeLookup } from "../../storage/source/link-resolution.ts";
+import { lookupIn, type TreeLookup } from "../../storage/source/link-resolution.ts";
 import { hasRegularFile, isDanglingLink } from "../deployment/empty-tree.ts";
-import { type ChangeIntent, findVersionFaults, GUARDS } from "../deployment/guards.ts";
+import {
+  type ChangeIntent,
+  type ExposedFile,
+  findVersionFaults,
+  GUARDS,
+  isSensitiveByContent,
+} from "../deployment/guards.ts";
 import {
   isAuthorUnknown,
   type ListedVersion,
@@ -39,14 +45,17 @@ export type RefusedBase = {
   readonly guard: "revoked" | "unverified" | "deleted" | "stale";
   readonly base: ListedVersion;
 };
-export type ChangeRefusal = RefusedBase | ({ readonly guard: "empty" } & EmptiedTree);
+export type ChangeRefusal =
+  | RefusedBase
+  | ({ readonly guard: "empty" } & EmptiedTree)
+  | { readonly guard: "sensitive"; readonly files: readonly ExposedFile[] };
 
 /** The checks that a command must apply to the local files that it adds. */
-export type Screening = { readonly omitsExcluded: boolean; readonly warnsAboutSecrets: boolean };
+export type Screening = { readonly omitsExcluded: boolean; readonly refusesSecrets: boolean };
 
 export function screeningOf(intent: ChangeIntent): Screening {
   const { excluded, sensitive } = GUARDS[intent];
-  return { omitsExcluded: excluded === "omit", warnsAboutSecrets: sensitive === "warn" };
+  return { omitsExcluded: excluded === "omit", refusesSecrets: sensitive === "refuse" };
 }
 
 /** The files of a change. */
@@ -57,8 +66,8 @@ export type ChangedFiles = {
   readonly lookup?: TreeLookup;
   /** True if the command has applied `screeningOf` while it collected the files. */
   readonly isScreened?: boolean;
-  /** Examines the files that the change adds or rewrites. */
-  readonly warnAboutSecrets?: () => UpdateRoutine<void>;
+  /** Returns the secrets among the files that the change adds, renames or rewrites. */
+  readonly findSecrets?: () => UpdateRoutine<readonly ExposedFile[]>;
 };
 
 export function* checkChangedFiles(
@@ -70,15 +79,16 @@ export function* checkChangedFiles(
   const emptied = allowEmpty ? null : findRefusedEmptying(intent, before, files.remaining, files.lookup);
   if (emptied !== null) return { guard: "empty", ...emptied };
   if (files.isScreened === true) return null;
-  const { omitsExcluded, warnsAboutSecrets } = screeningOf(intent);
+  const { omitsExcluded, refusesSecrets } = screeningOf(intent);
   assert(!omitsExcluded, "a command omits excluded files while it collects them");
-  if (!warnsAboutSecrets) return null;
-  assert(
-    files.warnAboutSecrets !== undefined,
-    "a command that must warn about secrets can examine its files",
+  if (!refusesSecrets) return null;
+  assert(files.findSecrets !== undefined, "a command that refuses secrets can examine its files");
+  const lookup = lookupIn(before);
+  // A file that is sensitive by its name is public already if the base has it, so a user may edit it.
+  const added = (yield* files.findSecrets()).filter(
+    (file) => isSensitiveByContent(file) || lookup(file.path) === null,
   );
-  yield* files.warnAboutSecrets();
-  return null;
+  return added.length === 0 ? null : { guard: "sensitive", files: added };
 }
 
 /**

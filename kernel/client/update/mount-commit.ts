@@ -14,6 +14,7 @@ import { adoptWrittenFiles } from "../../core/index/retain-manifest.ts";
 import { isSameTree } from "../../core/index/trees/same-tree.ts";
 import { mergeTrees, type SentTree } from "../../core/index/trees/three-way-merge.ts";
 import type { ImageId } from "../../core/model/ids.ts";
+import type { ExposedFile } from "../deployment/guards.ts";
 import { mergeReleaseHistories } from "../survey/release-history.ts";
 import type { SurveyedServer } from "../survey/survey.ts";
 import { isServedByMajority, serversThatReplaced, wasServedByMajority } from "../upload/replace-outcome.ts";
@@ -74,7 +75,7 @@ export type MountChanges<Sealed extends SealedTree> = {
   readonly earlier: readonly EarlierCommit[];
   seal(tree: IndexBody): UpdateRoutine<Sealed>;
   /** Examines the files that differ from the mounted version. */
-  readonly warnAboutSecrets: () => UpdateRoutine<void>;
+  readonly findSecrets: () => UpdateRoutine<readonly ExposedFile[]>;
   /** Starts the log of this commit, which may evict the record of an earlier one. */
   beginLog(): CommitLog;
   /** The timestamp of the mounted version, or 0 if it is not known. */
@@ -157,11 +158,11 @@ export function* commitMountChanges<Sealed extends SealedTree, Failure>(
   changes: MountChanges<Sealed>,
   cluster: CommitCluster<Sealed, Failure>,
 ): UpdateRoutine<MountCommitResult<Failure>> {
-  const { mounted, changed, warnAboutSecrets } = changes;
+  const { mounted, changed, findSecrets } = changes;
   const files = {
     remaining: () => filePathsOf(changed.tree),
     lookup: lookupIn(changed.tree),
-    warnAboutSecrets,
+    findSecrets,
   };
   const refusal = yield* checkChangedFiles("mount", mounted, files, allowEmpty);
   if (refusal !== null) return { kind: "refused", refusal };

@@ -175,7 +175,10 @@ function* changeThroughMount(run: ChangeRun): UpdateRoutine<Change["ending"]> {
           yield* sleep(0);
           return merged;
         },
-        warnAboutSecrets: () => sleep(0),
+        *findSecrets() {
+          yield* sleep(0);
+          return [];
+        },
         beginLog: () => log,
         mountedAt: mounted.provenance.timestamp ?? 0,
         newAttemptId: () => toHex(Uint8Array.from({ length: 16 }, () => nextUint32(ids))),

@@ -34,7 +34,7 @@ export function createDeploymentHost(overrides: Partial<DeploymentHost>): Deploy
     inheritRecord: () => immediately(okResult({})),
     signRecord: () => immediately([]),
     open: () => immediately("" as RootName),
-    warnAboutSecrets: () => immediately(undefined),
+    findSecrets: () => immediately([]),
     exclusionsOf: () => () => false,
     compareCommits: () => immediately(null),
     runTest: () => immediately(null),

@@ -129,6 +129,8 @@ const DISK_ERROR_CODES: Record<Extract<DiskResult, { ok: false }>["code"], unkno
   exchange_unsupported: null,
   exists: null,
   ignore_file: null,
+  ignore_pattern: null,
+  sensitive_file: null,
   index_invalid: null,
   index_missing: null,
   index_not_text: null,

@@ -141,12 +141,12 @@ function describeIoError(error: unknown, path: string, changes: string): CommitE
  */
 function adaptReport(
   report: UploaderReport,
-  { directory: source, draft: { privatePaths } }: CommitSource,
+  { directory: source, draft: { privateModes } }: CommitSource,
 ): UploaderReport {
   if (report.type === "scan") return { ...report, source };
   if (report.type !== "scanned") return report;
-  const names = privatePaths.slice(0, REPORTED_NAMES_MAX).map((each) => textOfPath(each));
-  return { ...report, source, closed: names, closedCount: privatePaths.length };
+  const names = [...privateModes.keys()].slice(0, REPORTED_NAMES_MAX).map((each) => textOfPath(each));
+  return { ...report, source, closed: names, closedCount: privateModes.size };
 }
 
 /** Returns a throttled callback that reports hashing progress in the same form as an ordinary source scan. */

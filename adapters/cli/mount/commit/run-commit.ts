@@ -7,6 +7,7 @@ import { unreachable } from "../../../../kernel/core/base/assert.ts";
 import type { IndexBody } from "../../../../kernel/core/index/builder.ts";
 import type { ImageId } from "../../../../kernel/core/model/ids.ts";
 import { type SerialisedIndex, serialiseTree } from "../../../client/local/local-index.ts";
+import { describeExposedFiles } from "../../../client/local/sensitive-files.ts";
 import { describeRefusedBase } from "../../../client/trust/check-base-signer.ts";
 import { describeEmptiedTree } from "../../../client/update/change-refusals.ts";
 import { entryPointsOf } from "../../../client/update/cluster-tasks.ts";
@@ -19,7 +20,7 @@ import { printWarning, type Reporter, type Warning } from "../../../client/repor
 import type { ChangedTree } from "../../../mount/commit/changed-tree.ts";
 import { localRangesIn, withMovedBlocks } from "../../../mount/commit/block-sources.ts";
 import type { Draft } from "../../../mount/commit/draft.ts";
-import { findSensitiveChanges } from "../../../mount/commit/sensitive-changes.ts";
+import { describeRewrittenChanges, findSensitiveChanges } from "../../../mount/commit/sensitive-changes.ts";
 import type { UploadLog } from "../../../mount/commit/upload-log.ts";
 import type { CommitError, CommitOptions, CommitServers, Replacement } from "./cluster-operations.ts";
 import type { VersionReader } from "../../../client/blocks/version-reader.ts";
@@ -48,7 +49,7 @@ export type CommitSource = {
  * local.
  */
 export type CommitOutcome = {
-  /** The warnings about the secrets that were deployed, which have already been printed. */
+  /** The warnings about the files that were deployed, which have already been printed. */
   readonly warnings?: readonly Warning[];
 } & (
   | { readonly kind: "made"; readonly status: 0; readonly image: ImageId }
@@ -65,7 +66,7 @@ export async function runCommit(
   reporter: Reporter,
 ): Promise<CommitOutcome> {
   const { redo, oldImage, allowEmpty, path } = options;
-  const { directory, draft } = source;
+  const { draft } = source;
   const mounted = source.version.index;
   const replacementOf = (tree: IndexBody, printed: SerialisedIndex): Replacement => ({
     tree,
@@ -80,7 +81,8 @@ export async function runCommit(
       reporter.note("no more than half of the servers have the changes: uploading them again");
     else servers.performers.notify?.(notice);
   };
-  let warnings: readonly Warning[] = [];
+  const warnings = describeRewrittenChanges(path, draft);
+  for (const warning of warnings) printWarning(reporter, warning);
   const earlier = await source.uploadLog.read(mounted.image);
   const routine = commitMountChanges(
     { entryPoints: entryPointsOf(options), redo, oldImage, allowEmpty, deadlineMs: options.deadlineMs },
@@ -91,11 +93,7 @@ export async function runCommit(
       mountedAt: source.version.provenance.timestamp ?? 0,
       newAttemptId: () => randomBytes(16).toString("hex"),
       seal: (tree) => locally(async () => replacementOf(tree, await serialiseTree(tree))),
-      warnAboutSecrets: () =>
-        locally(async () => {
-          warnings = findSensitiveChanges({ directory, path }, draft, changed);
-          for (const warning of warnings) printWarning(reporter, warning);
-        }),
+      findSecrets: () => locally(async () => findSensitiveChanges(draft, changed)),
       beginLog: () => source.uploadLog.begin(mounted.image, changed.printed),
     },
     servers,
@@ -133,6 +131,17 @@ async function reportResult(
         const remedy = `add --allow-empty to upload it anyway, or run \`ciruela mount discard\` to restore the files`;
         const message = `${describeEmptiedTree(quoted(directory), path, refusal)}: nothing was uploaded; ${remedy}`;
         return failCommit(reporter, SOURCE_EMPTY, message, SYSEXIT.data);
+      }
+      if (refusal.guard === "sensitive") {
+        const files = describeExposedFiles(refusal.files, (file) =>
+          quoted(directory.replace(/\/+$/, "") + textOfPath(file)),
+        );
+        const chmod = refusal.files.some(({ cause }) => cause === "owner_only")
+          ? " or make them readable with `chmod`"
+          : "";
+        const remedy = `remove them${chmod} and commit again, or publish a file on purpose with \`ciruela put-file\``;
+        const message = `nothing was uploaded, because that would publish ${files}; ${keptMessage}; ${remedy}`;
+        return failCommit(reporter, "sensitive_file", message, SYSEXIT.data);
       }
       const { code, message } = await describeRefusedBase(path, refusal.base, "run `ciruela mount commit`");
       return failCommit(reporter, code, `${message}; ${keptMessage}`, SYSEXIT.data);

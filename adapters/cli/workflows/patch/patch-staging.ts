@@ -26,6 +26,7 @@ import { quoted, textOfPath } from "../../../client/report/text-formatting.ts";
 import { setExecutable } from "../../../disk/portable/file-modes.ts";
 import { createPathStager, UnstageablePath } from "../../../client/local/staged-paths.ts";
 import type { NamedFile } from "../../../client/local/rewritten-warnings.ts";
+import type { SourceRefusal } from "../../../client/local/source-exclusions.ts";
 
 const SLASH = Buffer.from("/");
 
@@ -68,6 +69,7 @@ type ExpansionState = {
   readonly skipped: string[];
   readonly named: NamedFile[];
   readonly closed: string[];
+  readonly refusals: SourceRefusal[];
   readonly entries: Map<number, LocalEntry>;
   readonly pipes: Map<number, Uint8Array>;
   vanished: Buffer | null;
@@ -83,7 +85,7 @@ export async function expandPatch(
   changes: readonly PatchChange[],
   previous?: ExpandedPatch,
   filterTree?: TreeFilterFactory,
-): Promise<Result<ExpandedPatch, "source">> {
+): Promise<Result<ExpandedPatch, "source"> | SourceRefusal> {
   const expansion: ExpansionState = {
     filterTree,
     named: [],
@@ -91,6 +93,7 @@ export async function expandPatch(
     locals: new Map(),
     skipped: [],
     closed: [],
+    refusals: [],
     entries: new Map(),
     pipes: new Map(previous?.pipes),
     vanished: null,
@@ -112,6 +115,9 @@ export async function expandPatch(
     }
     while (changeOf.length < edits.length) changeOf.push(at);
   }
+  const [refusal] = expansion.refusals;
+  if (refusal !== undefined)
+    return { ...refusal, detail: expansion.refusals.map(({ detail }) => detail).join("; ") };
   const hasDirectory = [...expansion.entries.values()].some(({ stats }) => stats.isDirectory());
   return okResult({ ...expansion, changeOf, hasDirectory });
 }
@@ -135,7 +141,9 @@ async function expandNamedPath(
   if (entry?.stats.isDirectory() === true) {
     const filter = expansion.filterTree?.(file, path) ?? null;
     expandEntry(entry, path, expansion, filter, isTemporaryDirectory(file.toString()));
-    return filter?.finish();
+    const refusal = filter?.finish() ?? null;
+    if (refusal !== null) expansion.refusals.push(refusal);
+    return;
   }
   const bytes = pipes.get(change) ?? (await buffer(openReadStream(file)));
   pipes.set(change, bytes);

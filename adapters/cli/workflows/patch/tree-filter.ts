@@ -1,6 +1,6 @@
 /**
  * Applies exclusions to the directories of `ciruela patch --put`, which the client walks itself rather than through the
- * kernel's scan. The rules and the warnings are those of `sync`, and the guards decide which of them apply.
+ * kernel's scan. The rules, refusals and warnings are those of `sync`, and the guards decide which of them apply.
  */
 import { lstatSync, readlinkSync, type Stats } from "node:fs";
 import { join } from "node:path";
@@ -16,13 +16,14 @@ import { imageLinkTarget } from "../../../disk/portable/local-paths.ts";
 import type { Reporter } from "../../../client/report/reporter.ts";
 import { quoted } from "../../../client/report/text-formatting.ts";
 import { precompose } from "../../../client/local/precompose.ts";
-import { tableOfEntries } from "../../../client/local/rewritten-files.ts";
-import type { SourceEntry } from "../../../client/local/sensitive-files.ts";
+import { type SourceEntry, tableOfEntries } from "../../../client/local/entry-table.ts";
+import { isPrivateEntry } from "../../../client/local/permission-exposure.ts";
 import {
-  createExclusionReporter,
+  createSourceReviewer,
   type ExclusionOptions,
   loadExclusionRules,
   readIgnoreFile,
+  type SourceRefusal,
 } from "../../../client/local/source-exclusions.ts";
 import type { ListedEntry } from "../../../client/local/source-listing.ts";
 import { tryOr } from "../../../process/io/os-error.ts";
@@ -36,8 +37,8 @@ export type TreeFilter = {
    * directory before its subdirectories.
    */
   screen(directory: Buffer, names: readonly Buffer[]): Pick<LocalEntry, "names" | "isExcluded">;
-  /** Prints the warnings and, in a dry run, the excluded entries. */
-  finish(): void;
+  /** Prints the warnings and, in a dry run, the excluded entries. Returns the reason to refuse the directory, if any. */
+  finish(): SourceRefusal | null;
 };
 /**
  * The factory and its filters throw `IgnoreFileError` if an ignore file cannot be used.
@@ -49,16 +50,17 @@ export type TreeFilterFactory = (root: Buffer, destination: ByteString) => TreeF
 const SLASH = Buffer.from("/");
 
 export function createTreeFilters(options: ExclusionOptions, reporter: Reporter): TreeFilterFactory {
-  const { omitsExcluded, warnsAboutSecrets } = screeningOf("put_tree");
-  const report = createExclusionReporter(options, reporter, warnsAboutSecrets);
+  const { omitsExcluded, refusesSecrets } = screeningOf("put_tree");
+  const review = createSourceReviewer(options, reporter, refusesSecrets);
   return (root, destination) => {
     const source = root.toString();
     const rules = loadExclusionRules(source, options);
     if (!rules.ok) throw new IgnoreFileError(rules.detail);
     const exclusions = createExclusions(rules.value, precompose);
     const excluded: ByteString[] = [];
-    const suspects: SourceEntry[] = [];
+    const sized: SourceEntry[] = [];
     const entries: ListedEntry[] = [];
+    const closed: ByteString[] = [];
     const links: ByteString[] = [];
     const tree = new Map<string, TreeEntry>();
     return {
@@ -85,9 +87,10 @@ export function createTreeFilters(options: ExclusionOptions, reporter: Reporter)
             excluded.push(isDirectory ? (`${path}/` as ByteString) : path);
             return false;
           }
+          if (stats !== undefined && isPrivateEntry(stats)) closed.push(path);
           entries.push({ directory: prefix, name, isDirectory });
           if (isDirectory || stats?.isFile() === true) {
-            suspects.push({ path, size: isDirectory ? null : (stats?.size ?? 0) });
+            sized.push({ path, size: isDirectory ? null : (stats?.size ?? 0) });
             tree.set(path, { kind: isDirectory ? "directory" : "file" });
           } else if (stats?.isSymbolicLink() === true) {
             links.push(path);
@@ -102,16 +105,16 @@ export function createTreeFilters(options: ExclusionOptions, reporter: Reporter)
         };
       },
       finish() {
-        const hasFiles = suspects.some(({ size }) => size !== null);
+        const hasFiles = sized.some(({ size }) => size !== null);
         const listing = { entries: () => entries, links, lookup: (path: string) => tree.get(path) ?? null };
-        report({
+        return review({
           source,
           prefix: destination,
           rules: exclusions.rules,
           excluded,
           listing,
-          suspects,
-          table: tableOfEntries(suspects),
+          closed,
+          table: tableOfEntries(sized),
           hasFiles,
         });
       },

@@ -82,6 +82,7 @@ export function formatSourceError({ source, code, detail }: Omit<ReportOf<"error
     return `${quoted(source)}: no such directory: check the path`;
   // A version on the servers has no local directory, and its errors include their own advice.
   if (code === "io" && source === "") return printable(detail);
+  if (code === "sensitive_file" || code === "ignore_pattern") return detail;
   if (code === "ignore_file") return `${quoted(source)}: ${printable(detail)}`;
   if (code === "changed_while_uploaded")
     return `${quoted(join(source, detail))} changed during the upload: try again when nothing is writing to the source`;

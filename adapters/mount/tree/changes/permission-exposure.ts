@@ -6,11 +6,11 @@ import type { DirectoryNode, TreeNode, NodeTable, NodeLink } from "../nodes.ts";
 import { pathIn } from "./node-links.ts";
 
 /**
- * Returns the paths of private entries with new content, sorted within each directory. Entries below a returned
+ * Returns the modes of private entries with new content, sorted within each directory. Entries below a returned
  * directory are omitted.
  */
-export function findPrivatePaths(nodes: NodeTable): readonly ByteString[] {
-  const privatePaths: ByteString[] = [];
+export function findPrivateModes(nodes: NodeTable): ReadonlyMap<ByteString, number> {
+  const modes = new Map<ByteString, number>();
 
   /** @param isHidden  true if other users cannot enter this directory */
   function visit(directory: DirectoryNode, isHidden: boolean): void {
@@ -18,13 +18,13 @@ export function findPrivatePaths(nodes: NodeTable): readonly ByteString[] {
       if (node === null) continue;
       const isInaccessible = isHidden || isPrivateMode(node.kind, node.mode);
       if (isInaccessible && hasNewContent(nodes, node, { parent: directory, name }))
-        privatePaths.push(pathIn(directory, name));
+        modes.set(pathIn(directory, name), node.mode);
       else if (node.kind === "directory") visit(node, isInaccessible);
     }
   }
 
   visit(nodes.root, isPrivateMode("directory", nodes.root.mode));
-  return privatePaths;
+  return modes;
 }
 
 /**

@@ -11,7 +11,7 @@ import {
 import { kindOf, sizeOf } from "../../../../kernel/core/index/accessors.ts";
 import type { ByteString } from "../../../../kernel/core/base/text.ts";
 import type { Draft, DraftEntry } from "../../commit/draft.ts";
-import { findPrivatePaths } from "../changes/permission-exposure.ts";
+import { findPrivateModes } from "../changes/permission-exposure.ts";
 import { dataPath } from "./data-files.ts";
 import { journalChangesFor, readJournal } from "./journal.ts";
 import { listChildren } from "../list-directory.ts";
@@ -47,7 +47,7 @@ export function readDraft(index: PackedIndex, changes: string): Draft {
   }
 
   add(nodes.root, "");
-  return { entries, isChanged: hasLocalChanges(nodes), privatePaths: findPrivatePaths(nodes) };
+  return { entries, isChanged: hasLocalChanges(nodes), privateModes: findPrivateModes(nodes) };
 }
 
 /** Returns the draft entry for a file or link, or null for a directory. */

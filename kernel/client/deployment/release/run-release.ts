@@ -15,7 +15,7 @@ import {
   runTask,
   awaitTask,
 } from "../../update/routine.ts";
-import { checkFindings, checkSigner, checkStoredFiles, checkRollout, readCurrent } from "../checks.ts";
+import { checkFindings, checkSigner, checkRollout, readCurrent } from "../checks.ts";
 import { emptiesPath, emptinessOf } from "../empty-tree.ts";
 import { examineVersion } from "../guards.ts";
 import { filterTrustedVersions, type HistoryRefusal, type VersionHistory } from "../history.ts";
@@ -34,6 +34,7 @@ import { type DeploymentRun, wallTime } from "../request.ts";
 import { classifyRestore, planRetainedRollback } from "../retain/retain-base.ts";
 import { ROLLBACK_WAIT_MS } from "../retain/step-io.ts";
 import { deployWithRetention } from "../retain/two-steps.ts";
+import { checkExposure } from "../stored-files.ts";
 import { uploadJobs, concludeSteps } from "../upload-steps.ts";
 import { findAmbiguity, isMinorAmbiguity } from "./ambiguity.ts";
 import { cancelsAssetsOfFaultyBuild, isVersionInFlight, runContestedRollback } from "./contested-rollback.ts";
@@ -119,7 +120,18 @@ function* attemptRelease(
   const kept =
     prefetched ??
     (target.sources.length === 0 ? null : yield* runTask("index", { version: target, deadlineMs }));
-  const tree = kept && (yield* checkStoredFiles(run, place, target, kept));
+  const tree = kept?.ok === true ? kept.index : null;
+  if (request.to === null && kept !== null) {
+    if (!kept.ok) host.notify(place, { kind: "files_unchecked", image: target.image });
+    else {
+      const exposure = yield* checkExposure(
+        run,
+        { place, version: target, read: kept, tree: kept.index },
+        place,
+      );
+      if (exposure !== null) return refuse(place, exposure);
+    }
+  }
   const emptiness = tree !== null && !target.isPresent ? emptinessOf(ownTreeOf(tree)) : null;
   const replaced = emptiness === "dangling_links" ? yield* readCurrent(run, place) : null;
   const isEmpty = emptiness !== null && (replaced?.ok !== true || emptiesPath(emptiness, replaced.index));

@@ -100,15 +100,18 @@ test("sync deploys through a proxy that allows only one server of a cluster, or 
   expect(proxy.requested).toContain(hosts[1]); // Discovered servers are not contacted directly either.
 });
 
-test("rollback warns about sensitive files through a proxy that is slow to open tunnels", async () => {
+test("rollback finds sensitive files through a proxy that is slow to open tunnels", async () => {
   const common = ["-i", rig.keyFile, `server${OPEN_SERVER}.invalid:${rig.port}`];
   for (const name of [".env", "index.html"]) {
     const source = writeFileTree(rig.path(`with${name}`), { [name]: "text" });
-    await run(["sync", "--replace", `${source}:/site/slow`, ...common], proxyVariable());
+    await run(
+      ["sync", "--replace", `${source}:/site/slow`, "--exclude", "!.env", ...common],
+      proxyVariable(),
+    );
   }
   const slow = await startConnectProxy(rig, "a:b", 3_100);
   onTestFinished(() => slow.close());
-  const ended = await run([
+  const ended = await rig.client([
     "rollback",
     "--dry-run",
     "-d",
@@ -117,7 +120,8 @@ test("rollback warns about sensitive files through a proxy that is slow to open 
     `a:b@${slow.address}`,
     ...common,
   ]);
-  expect(ended.stderr).toContain('would publish environment settings: "/.env"');
+  expect(ended.stderr).toContain('would publish environment settings ("/.env")');
+  expect(ended.status).toBe(3);
 });
 
 test("a failed connection names the proxy's reason, or the option if HTTPS_PROXY is set", async () => {

@@ -63,11 +63,16 @@ test("deploys a directory with exclusions, and lists and reads it", async () => 
     ".env": "TOKEN=1",
   });
   symlinkSync("index.html", `${directory}/link`);
+  expect(await failureOf(cluster.deploy("/site/web", { directory }))).toMatchObject({
+    code: "sensitive_file",
+    outcome: "not_applied",
+    message: expect.stringContaining(".env"),
+  });
   const progress: api.Progress[] = [];
   const deployed = await cluster.deploy(
     "/site/web",
     { directory },
-    { exclude: ["*.map"], executable: ["run"], onProgress: (each) => progress.push(each) },
+    { exclude: ["*.map", "!.env"], executable: ["run"], onProgress: (each) => progress.push(each) },
   );
   expect(deployed).toMatchObject({ path: "/site/web", deployed: true, missing: [] });
   expect(deployed.servers.map(({ address }) => String(address)).toSorted()).toEqual(
@@ -75,7 +80,6 @@ test("deploys a directory with exclusions, and lists and reads it", async () => 
   );
   expect(progress.at(-1)).toMatchObject({ phase: "upload", servers: deployed.servers });
   expect(served("web/index.html")).toEqual(["häme", "häme", "häme"]);
-  expect(warnings).toContainEqual({ code: "sensitive_file", message: expect.stringContaining(".env") });
   const { image, entries } = await cluster.list("/site/web");
   expect(image).toBe(deployed.image);
   expect(entries.toSorted((a, b) => (a.path < b.path ? -1 : 1))).toEqual([

@@ -186,7 +186,7 @@ function draftOf({ entries }: FakeMount): Draft {
     return `${directory === "/" ? "" : directory.replaceAll("/", "\0")}\0\0${name}`;
   };
   const sorted = [...entries.values()].toSorted((a, b) => (keyOf(a) < keyOf(b) ? -1 : 1));
-  return { entries: sorted, isChanged: true, privatePaths: [] };
+  return { entries: sorted, isChanged: true, privateModes: new Map() };
 }
 
 type CommitTestResult = {

@@ -98,33 +98,47 @@ describe.runIf(canMount)("writable mount", () => {
     await until("the servers have the change", () => !existsSync(served("/b/c", 2)));
   });
 
-  test("warns about the secrets and rewritten files that a commit adds, also if `umount` deploys them in the background", {
-    tags: "full",
-  }, async () => {
-    await upload({ a: "1", "old/.env": "A=1\n" });
+  test("refuses to commit the secrets that it would add, also after `umount`, and keeps the changes", async () => {
+    await upload({ a: "1" });
     await mounts.mount(mountName, "--write");
     mkdirSync(at("/plugin/.git"), { recursive: true });
     writeFileSync(at("/plugin/.git/HEAD"), "ref: refs/heads/main\n");
     writeFileSync(at("/plugin/deploy"), readFileSync(rig.keyFile));
-    writeFileSync(at("/plugin/search"), "SQLite format 3\0\x10\0\x02\x02".padEnd(512, "\0"));
-    mkdirSync(at("/plugin/__pycache__"));
-    writeFileSync(at("/plugin/__pycache__/a.pyc"), "ab\r\n".padEnd(32, "\0"));
-    const committed = await runMountCommand("commit");
-    expect(committed).toContain('warning: publishing a SQLite database in WAL mode: "/plugin/search"');
-    expect(committed).toContain("warning: publishing Python bytecode");
-    expect(committed).toContain(`warning: publishing Git data: "${at("/plugin/.git")}"; if this is not`);
-    expect(committed).toContain(`warning: publishing a private key: "${at("/plugin/deploy")}"; if`);
-    expect(committed).not.toContain(".env");
-    writeFileSync(at("/.env"), "B=2\n");
+    writeFileSync(at("/password"), "secret\n", { mode: 0o600 });
+    const refused = await mounts.control("commit", mountName);
+    expect(refused.status).toBe(65);
+    expect(refused.stderr).toContain(`Git data ("${at("/plugin/.git")}")`);
+    expect(refused.stderr).toContain(`a private key ("${at("/plugin/deploy")}")`);
+    expect(refused.stderr).toContain(`only their owner may read ("${at("/password")}")`);
+    execFileSync("umount", [at()]);
+    await expect
+      .poll(() => mounts.listed())
+      .toContainEqual(expect.objectContaining({ directory: at(), mounted: false, reason: "sensitive_file" }));
+    await mounts.mount(mountName, "--write");
+    rmSync(at("/plugin"), { recursive: true });
+    chmodSync(at("/password"), 0o644);
+    await runMountCommand("end");
+    expect(readdirSync(served("")).toSorted()).toEqual(["a", "password"]);
+  });
+
+  test("warns about the rewritten files that a commit adds, also if `umount` deploys them in the background", {
+    tags: "full",
+  }, async () => {
+    await upload({ a: "1" });
+    await mounts.mount(mountName, "--write");
+    mkdirSync(at("/__pycache__"));
+    writeFileSync(at("/__pycache__/a.pyc"), "ab\r\n".padEnd(32, "\0"));
+    expect(await runMountCommand("commit")).toContain("warning: publishing Python bytecode");
+    writeFileSync(at("/search"), "SQLite format 3\0\x10\0\x02\x02".padEnd(512, "\0"));
     const folder = String((await mounts.listed()).find(({ directory }) => directory === at())?.folder);
     execFileSync("umount", [at()]);
     await until("the background upload has ended", async () => !(await isListed()));
-    const message = `publishing environment settings: "${at("/.env")}"; if`;
+    const message = 'publishing a SQLite database in WAL mode: "/search"';
     expect(textOf(`${folder}/log`)).toContain(message);
     const { stdout } = await mounts.control("end", mountName, "--json");
     expect(JSON.parse(stdout.split("\n")[0] ?? "")).toMatchObject({
       type: "warning",
-      reason: "sensitive_file",
+      reason: "sqlite_wal",
       message: expect.stringContaining(message),
     });
     await mounts.mount(mountName, "--write");
@@ -247,15 +261,15 @@ describe.runIf(canMount)("writable mount", () => {
     await runMountCommand("end");
   });
 
-  test("a file with mode 0600 keeps that mode in the mount, and `mount commit` warns that it becomes readable on the servers", {
+  test("a file with mode 0640 keeps that mode in the mount, and `mount commit` warns that it becomes readable on the servers", {
     tags: "full",
   }, async () => {
     await upload({ a: "1\n" });
     await mounts.mount(mountName, "--write", "--allow-other");
-    writeFileSync(at("/id"), "secret\n", { mode: 0o600 });
+    writeFileSync(at("/id"), "secret\n", { mode: 0o640 });
     writeFileSync(at("/key"), "secret\n");
-    chmodSync(at("/key"), 0o600);
-    for (const name of ["/id", "/key"]) expect(statSync(at(name)).mode & 0o777).toBe(0o600);
+    chmodSync(at("/key"), 0o640);
+    for (const name of ["/id", "/key"]) expect(statSync(at(name)).mode & 0o777).toBe(0o640);
     const output = await runMountCommand("commit");
     expect(output).toMatch(/private files will be readable.*"\/id", "\/key"/);
     await expect.poll(() => statSync(at("/id")).mode & 0o777).toBe(0o644);

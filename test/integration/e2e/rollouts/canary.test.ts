@@ -20,7 +20,6 @@ import { writeFileTree, ClusterRig, parseJsonRows } from "../../../support/rig/c
 const SERVERS = [1, 2, 3, 4] as const;
 const OTHERS = [2, 3, 4] as const;
 const DEST = "/site/current";
-const PRIVATE_KEY = `-----BEGIN PRIVATE KEY-----\n${"A".repeat(100)}\n`;
 
 let rig: ClusterRig;
 beforeAll(async () => {
@@ -161,13 +160,7 @@ test("put-file refuses to spread the first version of a path after it failed on 
 });
 
 test("rolls the canary back to the previous version when its after hook fails", async () => {
-  const ended = await rig.sync(
-    ...syncArgs(
-      { page: "new", awkward: "x", ".env": "A=1", "server.pem": PRIVATE_KEY },
-      "--canary",
-      "n1,50%,all",
-    ),
-  );
+  const ended = await rig.sync(...syncArgs({ page: "new", awkward: "x" }, "--canary", "n1,50%,all"));
   expect(ended.status, ended.stderr).toBe(3);
   expect(ended.stderr).toContain("no such unit");
   await until("the first server has rolled back", () => pageOn(1) === `before ${baselineCount}`);
@@ -181,8 +174,6 @@ test("rolls the canary back to the previous version when its after hook fails", 
     return preview.includes("had canary steps");
   });
   expect(preview).toContain("to repeat the steps, add --canary 1,2,all");
-  expect(preview).toContain('would publish environment settings: "/.env"');
-  expect(preview).toContain('would publish a private key: "/server.pem"');
 });
 
 test("`release stop` rolls back a rollout that has reached the canary, and `release retry` then deploys the version everywhere", async () => {

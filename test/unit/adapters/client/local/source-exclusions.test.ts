@@ -1,11 +1,10 @@
 /**
- * Tests exclusions on real directories: against `git check-ignore`, through the scan cache, and their warnings.
+ * Tests exclusions on real directories: against `git check-ignore`, through the scan cache, and their refusals and warnings.
  * Set EXCLUSION_CASES to compare more random cases with Git.
  *
  * @module-tag ci
  */
 import { spawnSync } from "node:child_process";
-import { generateKeyPairSync } from "node:crypto";
 import { lstatSync, mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -90,6 +89,22 @@ async function patched(
   return expanded.ok
     ? sortedText(expanded.value.edits.flatMap((edit) => ("path" in edit ? [edit.path] : [])))
     : expanded.detail;
+}
+
+/** Many random patterns look like mistakes, so these two select the files without refusing them. */
+async function scannedUnchecked(source: string, options: ExclusionOptions): Promise<readonly string[]> {
+  return pathsOf(
+    (await scanDirectoryIndex(source, reporter, excludingStorage(options, reporter, false))).value,
+  );
+}
+async function patchedUnchecked(source: string, options: ExclusionOptions): Promise<readonly string[]> {
+  const filterOf = createTreeFilters(options, reporter);
+  const change = { kind: "put", local: byteStringOfText(source), path: "" };
+  const { value } = await expandPatch([change], undefined, (...args) => ({
+    ...filterOf(...args),
+    finish: () => null,
+  }));
+  return sortedText(value.edits.map(({ path }) => path));
 }
 
 const NAMES = [
@@ -223,7 +238,7 @@ test.skipIf(!hasGit)(
     expect(ignored.size / all.length).toBeLessThan(0.9);
     for (const { each, source, options, paths, prefix } of cases) {
       const expected = paths.filter((path) => !ignored.has(prefix + path));
-      for (const select of [scanned, patched]) {
+      for (const select of [scannedUnchecked, patchedUnchecked]) {
         const selected = [await select(source, options)].flat().filter((path) => !path.endsWith("ignore"));
         expect.soft(selected, JSON.stringify(each)).toEqual(expected);
       }
@@ -312,55 +327,18 @@ test("fails rather than publish what an unusable ignore file would exclude", asy
   for (const select of [scanned, patched]) expect(await select(join(base, "in"))).toContain("symbolic link");
 });
 
-test.each([scanned, patched])(
-  "warns about secrets and likely mistakes, and lists exclusions in a dry run (%#)",
-  async (select) => {
-    const key = generateKeyPairSync("ed25519").privateKey.export({ type: "pkcs8", format: "pem" });
-    writeFileTree(base, {
-      ".ciruelaignore": "# Comment.\n./notes\n!/public/.env\n",
-      ".git/HEAD": "",
-      ".env.local": "",
-      ".env.example": "",
-      "public/.env": "",
-      "public/.ciruelaignore.txt": "",
-      "keys.md": `A key starts with\n-----BEGIN PRIVATE KEY-----\nand so on. ${"x".repeat(99)}`,
-      "tls/deploy": key,
-    });
-    await select(base);
-    expect(lines.map((line) => line.replace(/;.*/, "")).toSorted()).toEqual([
-      'warning: .ciruelaignore:2: the pattern "./notes" starts with ./ or ../, which never matches: start with / to match from the top',
-      'warning: publishing Git data: ".git"',
-      'warning: publishing a private key: "tls/deploy"',
-      'warning: publishing an ignore file that has no effect: "public/.ciruelaignore.txt"',
-      'warning: publishing environment settings: ".env.local"',
-    ]);
-    rmSync(join(base, ".ciruelaignore"));
-    lines = [];
-    await select(base, { exclude: [".git", ".env.local", "deploy", "public"], dryRun: true });
-    expect(lines.toSorted()).toEqual(
-      [".env.local", ".git/", "public/", "tls/deploy"].map((path) => `excluded ${path}`),
-    );
-  },
-);
+test.each([scanned, patched])("lists the exclusions in a dry run (%#)", async (select) => {
+  writeFileTree(base, { ".git/HEAD": "", ".env.local": "A=1", "public/a": "", "tls/deploy": "", page: "" });
+  await select(base, { exclude: [".env.local", "deploy", "public"], dryRun: true });
+  expect(lines.toSorted()).toEqual(
+    [".env.local", ".git/", "public/", "tls/deploy"].map((path) => `excluded ${path}`),
+  );
+});
 
 describe.each([
   ["sync", scanned],
   ["patch", patched],
 ])("%s", (_, select) => {
-  test.each([
-    [["*", "!www/", "!www/**"], 2],
-    [["!*"], 2],
-    [["!www", "!.*", "!.env*", "!.gi?/", "![.]env"], 2],
-    [["!.env", "!www/**"], 1],
-    [["!**/.env", "!/www/.git/"], 0],
-  ])("with the patterns %j, warns about the %i secrets that none of them names", async (patterns, count) => {
-    writeFileTree(base, { "www/.env": "", "www/.git/HEAD": "" });
-    await select(base, { exclude: patterns });
-    writeFileTree(base, { ".ciruelaignore": patterns.join("\n") });
-    await select(base);
-    expect(lines).toEqual(Array(2 * count).fill(expect.stringMatching(/^warning: publishing (Git|env)/)));
-  });
-
   const SITE = {
     "private/a.csv": "",
     "dump.sql": "",
@@ -400,31 +378,42 @@ describe.each([
     ["*/dump.sql", null],
     ["a,b", null],
     ["private notes", null],
-  ])("for the pattern %j, suggests %j, whatever its origin", async (text, suggestion) => {
+  ])("refuses the pattern %j if it suggests %j, whatever its origin", async (text, suggestion) => {
     const source = writeFileTree(join(base, "dist/web"), SITE);
     const pattern = text.replace("BASE", base);
-    await select(source, { exclude: [pattern] });
-    await select(source, { project: projectIn(base, source, [pattern]) });
-    writeFileTree(source, { ".ciruelaignore": pattern });
-    await select(source);
-    const suggested = lines.map((line) => /matches nothing.* "(.*)" to match/.exec(line)?.[1]);
-    expect(suggested).toEqual(suggestion === null ? [] : [suggestion, suggestion, suggestion]);
+    const results = [
+      await select(source, { exclude: [pattern] }),
+      await select(source, { project: projectIn(base, source, [pattern]) }),
+      await select(writeFileTree(source, { ".ciruelaignore": pattern })),
+    ];
+    const suggested = results.map((result) =>
+      typeof result === "string" ? /matches nothing.* "(.*)" to match/.exec(result)?.[1] : null,
+    );
+    expect(suggested).toEqual([suggestion, suggestion, suggestion]);
+  });
+
+  test("accepts a suspicious pattern if the entry that it seems to mean is included by name", async () => {
+    const source = writeFileTree(join(base, "dist/web"), SITE);
+    expect(await select(source, { exclude: ["dist/web/private", "!/private"] })).toContain("private/a.csv");
   });
 
   test("does not correct a pattern with ** that happens to name a directory above the project", async () => {
     const source = writeFileTree(join(base, "src/shop/dist"), SITE);
-    await select(source, { project: projectIn(join(source, ".."), source, ["**/src/**", "src/**/*.map"]) });
-    expect(lines).toEqual([]);
+    const project = projectIn(join(source, ".."), source, ["**/src/**", "src/**/*.map"]);
+    expect(await select(source, { project })).toContain("js/lib/a.map");
   });
 
   test("corrects the patterns of ignore files above and below the source, and negated patterns", async () => {
     const source = writeFileTree(join(base, "dist/web"), { ...SITE, "js/.ciruelaignore": "\njs/lib" });
     writeFileTree(base, { ".ciruelaignore": "/private\n/x", x: "" });
-    await select(source, { project: projectIn(base, source), exclude: ["*.sql", "!web/dump.sql"] });
-    expect(lines.map((line) => line.replace(base, "."))).toEqual([
-      'warning: the pattern "!web/dump.sql" matches nothing, because it is relative to "dist/web": use "!/dump.sql" to match "dist/web/dump.sql"',
-      'warning: .ciruelaignore:1: the pattern "/private" matches nothing, because it is relative to ".": use "/dist/web/private" to match "dist/web/private"',
-      'warning: dist/web/js/.ciruelaignore:2: the pattern "js/lib" matches nothing, because it is relative to "dist/web/js": use "/lib" to match "dist/web/js/lib"',
+    const refusal = await select(source, {
+      project: projectIn(base, source),
+      exclude: ["*.sql", "!web/dump.sql"],
+    });
+    expect(refusal.replaceAll(`${base}/`, "").replace(base, ".").split("; ")).toEqual([
+      'nothing was uploaded: the pattern "!web/dump.sql" matches nothing, because it is relative to "dist/web": use "!/dump.sql" to match "dist/web/dump.sql"',
+      '.ciruelaignore:1: the pattern "/private" matches nothing, because it is relative to ".": use "/dist/web/private" to match "dist/web/private"',
+      'dist/web/js/.ciruelaignore:2: the pattern "js/lib" matches nothing, because it is relative to "dist/web/js": use "/lib" to match "dist/web/js/lib"',
     ]);
   });
 

@@ -57,14 +57,13 @@ test("gives a snapshot the image ID of a directory of copies", async () => {
   expect(lines).toEqual([]);
 });
 
-test("warns about a copied private key under the path of its link", async () => {
+test("refuses a copied private key under the path of its link", async () => {
   const key = generateKeyPairSync("ed25519").privateKey.export({ type: "pkcs8", format: "pem" });
   writeFileTree(base, { "archive/site/privkey2.pem": key });
   createLinks({ "live/site/privkey.pem": "../../archive/site/privkey2.pem" });
   expect(await listed("live/site", "!privkey.pem")).toEqual(["/privkey.pem"]);
   expect(lines).toEqual([]);
-  await listed("live/site");
-  expect(lines).toEqual([expect.stringContaining('a private key: "live/site/privkey.pem"')]);
+  expect(await listed("live/site")).toMatch(/a private key \("\S+live\/site\/privkey.pem"\)/);
 });
 
 test("copies a workspace package with exclusions, and keeps the links that still work", async () => {

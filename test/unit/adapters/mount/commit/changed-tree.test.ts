@@ -175,7 +175,7 @@ test("a mount's upload indexes the file content that the user sees, and can supp
       const completed = join(changes, "completed");
       const changed = await computeChangedTree(
         version,
-        { entries, isChanged: true, privatePaths: [] },
+        { entries, isChanged: true, privateModes: new Map() },
         { changes, completed, onProgress: () => undefined },
       );
       const expected = indexOf(new Map(files.map(({ visible }, at) => ["abcd".charAt(at), visible])));

@@ -65,7 +65,7 @@ test("a mount's draft lists the new private files that its upload would make wor
   const secret = changes.createDirectory(ROOT_INO, toName("secret"), 0o700).ino;
   createFile(changes, secret, "below", 0o600);
   createFile(changes, inner, "new", 0o644);
-  expect(readDraft(version.index, changesDirectory).privatePaths).toEqual(["/key", "/secret"]);
+  expect([...readDraft(version.index, changesDirectory).privateModes.keys()]).toEqual(["/key", "/secret"]);
   // Content of the mounted version is already readable on the servers, whatever its local mode or name.
   changes.setMode(inner, 0o700);
   changes.setMode(tree.find(ROOT_INO, toName("text")).ino, 0o700);
@@ -74,6 +74,10 @@ test("a mount's draft lists the new private files that its upload would make wor
     { directory: inner, name: toName("t") },
     "keep",
   );
-  expect(readDraft(version.index, changesDirectory).privatePaths).toEqual(["/guides/new", "/key", "/secret"]);
+  expect([...readDraft(version.index, changesDirectory).privateModes.keys()]).toEqual([
+    "/guides/new",
+    "/key",
+    "/secret",
+  ]);
   tree.close();
 });

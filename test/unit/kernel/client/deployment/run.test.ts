@@ -7,8 +7,8 @@ import {
   observePath,
 } from "../../../../../kernel/client/deployment/observe.ts";
 import { deployWithRetention } from "../../../../../kernel/client/deployment/retain/two-steps.ts";
-import { filesOf } from "../../../../../kernel/client/deployment/retain/retain-plan.ts";
 import { previewBuild, runDeployment } from "../../../../../kernel/client/deployment/run.ts";
+import { filesOf } from "../../../../../kernel/client/deployment/retain/retain-plan.ts";
 import { isInManifest, manifestTreeOf } from "../../../../../kernel/core/index/retain-manifest.ts";
 import { overlay } from "../../../../../kernel/core/index/trees/overlay.ts";
 import {
@@ -54,13 +54,21 @@ function commandOf({ signer, agrees = false, inherited = { ok: true, value: {} }
     identifyBase: () => constant(identity),
     inheritRecord: () => constant(inherited),
     open: () => constant("a"),
-    warnAboutSecrets: () => constant(),
+    findSecrets: (_, { tree }) =>
+      constant(
+        [
+          { path: "/.env", cause: "environment" },
+          // The file has a token only in trees that also have the file `token`.
+          ...(filesOf(tree).includes("/token") ? [{ path: "/.npmrc", cause: "credential" }] : []),
+        ].filter(({ path }) => filesOf(tree).includes(path)),
+      ),
     exclusionsOf: () => (file) => file === "/secret",
     confirm: () => constant(agrees),
   };
   return { request, host, notices, start: START, deadline: START + request.deadlineMs };
 }
 
+const filesIn = (...names: string[]) => readOf(indexOf(BASE, ...names));
 const UNTRUSTED = { signer: { trust: "none" } };
 test.each([
   ["promote", "promoting uploaded", {}],
@@ -82,9 +90,21 @@ test.each([
   ["promote", "refused not_listed", { version: "00" }],
   ["promote", "refused canary_clusters", { canary: [], clusters: [PLACE.cluster, PLACE.cluster] }],
   ["promote", "build_planned", { dryRun: true }],
-  ["rollback", "releasing uploaded", { kept: failedRead("deadline") }],
+  ["rollback", "files_unchecked releasing uploaded", { kept: failedRead("deadline") }],
   ["rollback", "empty releasing uploaded", { kept: readOf(EMPTY) }],
-  ["rollback", "excluded releasing uploaded", { kept: readOf(indexOf(BASE, "secret")) }],
+  ["rollback", "refused sensitive", { kept: filesIn("secret") }],
+  ["rollback", "releasing uploaded", { kept: filesIn("secret"), live: filesIn("new", "secret") }],
+  ...[
+    ["promote", "promoting uploaded", { version: BASE }],
+    ["rollback", "releasing uploaded", { to: RIVAL }],
+  ].flatMap(([intent, success, named]) => [
+    [intent, "refused sensitive", { kept: filesIn(".env") }],
+    [intent, "refused sensitive", { kept: filesIn(".env"), live: failedRead("deadline") }],
+    [intent, success, { kept: filesIn(".env"), ...named }],
+    [intent, success, { kept: filesIn(".env"), live: filesIn(".env", "new") }],
+    [intent, "refused sensitive", { kept: filesIn(".npmrc", "token"), live: filesIn(".npmrc") }],
+    [intent, success, { kept: filesIn(".npmrc", "token"), live: filesIn(".npmrc", "new", "token") }],
+  ]),
   ["rollback", "releasing refused canary_unsupported", { canary: [] }],
   ["rollback", "release_planned", { canary: [], dryRun: true }],
   ["rollback", "refused ambiguous", { to: "" }],
@@ -356,7 +376,7 @@ test.each([
   ["assets restore", "retained steps_ended", {}],
   ["re-sign", "", { live: readOf({ ...KEPT, image: BASE }) }],
   ["re-sign", "unreadable", { live: failedRead("deadline") }],
-  ["re-sign", "unreadable", { kept: failedRead("deadline") }],
+  ["re-sign", "files_unchecked unreadable", { kept: failedRead("deadline") }],
   ["re-sign", "approval", { server: { rules: { requiredSignatures: 2, deletions: [] } } }],
   ["assets re-sign", "assets_failed", { upload: uploadOf({}) }],
   ["", "", { dryRun: true }],

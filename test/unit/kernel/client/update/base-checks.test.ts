@@ -88,7 +88,7 @@ function commit(oldImage: string | null, deadlines: number[] = []): UpdateRoutin
       changed,
       earlier: [],
       seal: () => constant(changed),
-      warnAboutSecrets: () => constant(undefined),
+      findSecrets: () => constant([]),
       beginLog: () => log,
       mountedAt: 1,
       newAttemptId: () => "",

@@ -1,5 +1,5 @@
 /** Trips each guard of each kind of change, and compares what happens with its cell in `GUARDS`. */
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, expect, test } from "vitest";
@@ -21,13 +21,12 @@ import { constant, indexOf, readOf, runScripted, serverOf, uploadOf, versionOf }
 const SETTINGS = { path: PATH, entryPoints: ["n1"], deadlineMs: 5_000, redo: 0, oldImage: null };
 const CURRENT = readOf(indexOf(BASE, "page"));
 const source = mkdtempSync(join(tmpdir(), "ciruela-guards-"));
-for (const name of [".env", "app.map"]) writeFileSync(join(source, name), "");
 afterAll(() => rmSync(source, { recursive: true }));
 
 /** For each guard, the files after the change and the state of the cluster that trip it. */
 const SITUATIONS = {
   empty: { files: [] },
-  sensitive: { files: [".env", "page"], added: ".env" },
+  sensitive: { files: [".env", "page"], added: ".env", secrets: [{ path: "/.env", cause: "environment" }] },
   excluded: { files: ["app.map", "page"], added: "app.map" },
   deleted: { server: { rules: { deletedAt: WALL } } },
   revoked: { page: { signatures: [{ is_authorised: false }] }, version: { isRevoked: true } },
@@ -53,11 +52,14 @@ function run(routine, { page = {}, version = {}, server = {}, silent = [] }) {
 async function collect(intent: string, name: string): Promise<string> {
   const lines: string[] = [];
   const [local, path] = intent === "change" ? [join(source, name), `/${name}`] : [source, ""];
-  const { value } = await expandPatch(
+  for (const each of readdirSync(source)) rmSync(join(source, each));
+  writeFileSync(join(source, name), "text");
+  const { value, code } = await expandPatch(
     [{ kind: "put", local: byteStringOfText(local), path }],
     undefined,
     createTreeFilters({ exclude: ["*.map"] }, stubReporter({ note: (line) => lines.push(line) })),
   );
+  if (code === "sensitive_file") return "refuse sensitive";
   expect(value.hasDirectory).toBe(intent === "put_tree");
   if (!value.edits.some((edit) => edit.path === `/${name}`)) return "omit";
   return lines.some((line) => line.includes(`/${name}`)) ? "warn" : "allow";
@@ -72,9 +74,9 @@ async function change(intent: string, situation): Promise<string> {
 }
 
 function commit(situation, options = {}): string {
-  const { files = ["new", "page"], added } = situation;
+  const { files = ["new", "page"], secrets = [] } = situation;
   const changed = { tree: indexOf(IMAGE, ...files), image: IMAGE };
-  let [hasWarned, hasLog, uploaded] = [false, false, []];
+  let [hasLog, uploaded] = [false, []];
   const changes = {
     mounted: CURRENT.index,
     changed,
@@ -82,7 +84,7 @@ function commit(situation, options = {}): string {
     mountedAt: 0,
     seal: (tree) => constant({ tree, image: IMAGE }),
     newAttemptId: () => "",
-    warnAboutSecrets: () => constant((hasWarned = added === ".env")),
+    findSecrets: () => constant(secrets),
     beginLog() {
       hasLog = true;
       return { add() {} };
@@ -98,9 +100,11 @@ function commit(situation, options = {}): string {
     },
   };
   const { result } = run(commitMountChanges({ ...SETTINGS, ...options }, changes, cluster), situation);
-  expect(hasLog, "an empty tree evicts no record from the log").toBe(result.refusal?.guard !== "empty");
+  expect(hasLog, "refused files evict no record from the log").toBe(
+    !["empty", "sensitive"].includes(result.refusal?.guard),
+  );
   if (result.kind !== "made") return `refuse ${result.refusal.guard}`;
-  return uploaded.length < files.length ? "omit" : hasWarned ? "warn" : "allow";
+  return uploaded.length < files.length ? "omit" : "allow";
 }
 
 test.each(
@@ -111,6 +115,14 @@ test.each(
   const situation = SITUATIONS[guard];
   const observed = intent === "mount" ? commit(situation) : await change(intent, situation);
   expect(observed).toBe(cell === "refuse" ? `refuse ${String(guard)}` : cell);
+});
+
+test.each([
+  ["environment", "allow"],
+  ["credential", "refuse sensitive"],
+])("a mount that rewrites a deployed file, which then counts as %s, ends with '%s'", (cause, expected) => {
+  const [path] = filePathsOf(CURRENT.index);
+  expect(commit({ secrets: [{ path, cause }] })).toBe(expected);
 });
 
 test("a mount commits an empty tree with --allow-empty", () => {

@@ -197,7 +197,7 @@ test.each([
       mountedAt: EARLIER,
       seal: (tree) => constant({ tree, image: IMAGE }),
       newAttemptId: () => "",
-      warnAboutSecrets: () => constant(undefined),
+      findSecrets: () => constant([]),
       beginLog: () => ({ add: () => trace.push("add"), drop: () => trace.push("drop") }),
     };
     const cluster = {
