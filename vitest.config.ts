@@ -1,7 +1,7 @@
 import { defineConfig } from "vitest/config";
 import { BaseSequencer, type ProjectConfig, type TestSpecification } from "vitest/node";
 import { BUNDLE_V8_FLAGS } from "./sim/cli/workers/bundle.ts";
-import { listTestFiles, TAGS, type TestFile } from "./test/support/tiers.ts";
+import { FULL_PARTS, listTestFiles, TAGS, type TestFile } from "./test/support/tiers.ts";
 import { TEST_TIMEOUT_MS, WAIT_TIMEOUT_MS } from "./test/support/time-limits.ts";
 
 // Every child process would load these certificates at start-up, which takes longer than most tests. No test needs them.
@@ -42,7 +42,12 @@ const BRIEF = { execArgv: ["--invocation-count-for-maglev=4000", "--invocation-c
 /** Tests with real servers spend much of their time waiting. A project with its own number of workers needs its own group. */
 const WAITING_WORKERS = 5;
 
-const isSimulation = ({ path }: TestFile): boolean => path.startsWith("test/simulation/");
+function projectOfPart(name: string, groupOrder: number): ProjectConfig {
+  const partOf = (path: string) => FULL_PARTS.find(({ directories }) => directories.test(path));
+  const include = pathsOf(({ path, tier }) => tier === "full" && partOf(path)?.name === name);
+  const hasServers = include.some((path) => path.startsWith("test/integration/"));
+  return { name, include, sequence: { groupOrder }, ...(hasServers && { maxWorkers: WAITING_WORKERS }) };
+}
 
 /** Each test file belongs to exactly one of these projects. The groups run one after another. */
 const PROJECTS: readonly ProjectConfig[] = [
@@ -66,17 +71,7 @@ const PROJECTS: readonly ProjectConfig[] = [
     sequence: { groupOrder: 1 },
     ...BRIEF,
   },
-  {
-    name: "processes",
-    include: pathsOf((file) => file.tier === "full" && !isSimulation(file)),
-    maxWorkers: WAITING_WORKERS,
-    sequence: { groupOrder: 2 },
-  },
-  {
-    name: "simulation",
-    include: pathsOf((file) => file.tier === "full" && isSimulation(file)),
-    sequence: { groupOrder: 3 },
-  },
+  ...FULL_PARTS.map(({ name }, at) => projectOfPart(name, at + 2)),
 ];
 
 /** Only `--mode` adds a project that repeats files, so that naming a file runs it once. */
@@ -85,7 +80,7 @@ function projectsOf(mode: string): readonly ProjectConfig[] {
   if (mode !== "full") return PROJECTS;
   const env = { CIRUELA_TEST_HIDE_KOFFI: "1" };
   // These files use the same loopback subnets as their first run, so they must not overlap with it.
-  return [...PROJECTS, { name: "portable", include: pathsTagged("portable"), env, sequence: { groupOrder: 4 } }];
+  return [...PROJECTS, { name: "portable", include: pathsTagged("portable"), env, sequence: { groupOrder: PROJECTS.length } }];
 }
 
 export default defineConfig(({ mode }) => ({

@@ -1,6 +1,7 @@
 /** Lists the parts of the release check. Each system test file is a part, so a new one needs no registration. */
 import { readdirSync } from "node:fs";
 import { join, relative } from "node:path";
+import { FULL_PARTS } from "../../test/support/tiers.ts";
 import { SCENARIO_NAMES } from "../../test/system/rig/scenarios/names.ts";
 
 export type Part = { readonly name: string; readonly command: readonly [string, ...string[]] };
@@ -38,9 +39,8 @@ export function listParts(): readonly Part[] {
     .map((file) => join(SYSTEM_TESTS, file));
   return [
     { name: "ci", command: [".ci/run"] },
-    fullSuitePart("gate", "quick", "ci", "alone"),
-    fullSuitePart("processes", "processes", "portable"),
-    fullSuitePart("simulation", "simulation"),
+    fullSuitePart("gate", "quick", "ci", "alone", "portable"),
+    ...FULL_PARTS.map(({ name }) => fullSuitePart(name, name)),
     npmScript("interop", "interop"),
     ...systemTests.flatMap(partsOfSystemTest),
     npmScript("chaos-run", "chaos", "--minutes", "15"),

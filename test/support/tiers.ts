@@ -46,6 +46,16 @@ const DIRECTORY_TIERS: readonly (readonly [directory: string, tier: Tier])[] = [
   ["test/fuzz/", "full"],
 ];
 const DEFAULT_TIER: Tier = "ci";
+
+/** The parts of the tier `full`, each of which takes less than 20 minutes on two cores. The first match decides. */
+export const FULL_PARTS = [
+  { name: "commands", directories: /^test\/(unit|integration\/e2e\/(cli|library|mount))\// },
+  { name: "releases", directories: /^test\/(fuzz|integration\/e2e\/(records|rollouts|uploads))\// },
+  { name: "servers", directories: /^test\/(?!simulation\/)/ },
+  { name: "scripts", directories: /^test\/simulation\/[^/]*$/ },
+  { name: "simulator", directories: /^test\// },
+];
+
 const ROOT = fileURLToPath(new URL("../..", import.meta.url));
 
 export function listTestFiles(): readonly TestFile[] {

@@ -1,4 +1,4 @@
-/** Checks what the manual says about the last release and a version with blocks of 1 MiB. */
+/** Checks what the manual says about 1.0.0-alpha.5 and a version with blocks of 1 MiB. */
 import { spawnSync } from "node:child_process";
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -6,12 +6,13 @@ import { expect, onTestFinished, test } from "vitest";
 import { build, COMPILED_ADAPTERS } from "../../support/ensure-built.ts";
 import { until } from "../../support/rig/child-processes.ts";
 import { ClusterRig, writeFileTree } from "../../support/rig/cluster-rig.ts";
-import { lastRelease } from "./harness/build-old-release.ts";
+import { buildRelease, RELEASES } from "./harness/build-old-release.ts";
 
-test("the last release fails to read large blocks with a clear error, is not offered them, and keeps their files after a downgrade", async ({
+test("1.0.0-alpha.5 fails to read large blocks with a clear error, is not offered them, and keeps their files after a downgrade", async ({
   skip,
 }) => {
-  const [old] = await Promise.all([lastRelease(), build()]);
+  const commit = RELEASES.find((each) => each.startsWith("6409798e"));
+  const [old] = await Promise.all([buildRelease(commit), build()]);
   const programs = old.ok ? old.programs : skip(old.why);
   const rig = await ClusterRig.create("127.0.48");
   onTestFinished(() => rig.close());

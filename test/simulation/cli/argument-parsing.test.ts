@@ -90,7 +90,7 @@ test("parses --mutant, --jobs and --no-shrink", () => {
 test("shows the general or per-command help wherever --help appears", () => {
   const all = parseArguments(["--seed", "1", "--help"]);
   for (const [name, { summary, usage }] of COMMANDS) {
-    const row = `\n  ${name.padEnd(9)}  ${summary}\n`;
+    const row = `\n  ${name.padEnd("choose-scripts".length)}  ${summary}\n`;
     expect(all).toMatchObject({ kind: "help", text: expect.stringContaining(row) as string });
     expect(parseArguments([name, "-h"])).toEqual({ kind: "help", text: `${usage(name)}\n` });
   }
