@@ -1,8 +1,8 @@
 /**
  * Parses public key files, which have one `[options] TYPE BASE64 [comment]` per line, as in authorized_keys.
  *
- * The only option that we honour is `expiry-time`, which we read as sshd(8) does. The others concern logins and are
- * ignored, with a warning if they appear to restrict uploads. Each line is validated separately: an invalid line is
+ * The only option that we honour is `expiry-time`, which we read as sshd(8) does. A restriction that we cannot enforce
+ * makes its line invalid, and the options that concern only logins are ignored. Each line is validated separately: an invalid line is
  * reported with its position, and the other lines remain in effect.
  */
 import { createHash } from "node:crypto";
@@ -34,13 +34,8 @@ const VALID_KEY_REMEDY = "use the line from a .pub file created by `ssh-keygen -
 /** Matches the start of a public key of any type, as written in a .pub file. */
 const KEY_START_PATTERN =
   /(?:(?:sk-)?(?:ssh-(?:ed25519|rsa|dss)|ecdsa-sha2-nistp\d{3})(?:@openssh\.com)?)[ \t]+AAAA[\w+/]{16}/g;
-/**
- * Maps each `authorized_keys` restriction that we ignore to the warning text that explains the effect of ignoring it.
- */
-const IGNORED_RESTRICTIONS: ReadonlyMap<string, string> = new Map([
-  ["from", "is accepted from any address"],
-  ["command", "can deploy without that restriction"],
-]);
+/** The `authorized_keys` options that would restrict a deploy key, if we enforced them. */
+const UNENFORCED_OPTIONS = ["from", "command"];
 /** Warning for two keys on one line, which `cat a.pub >> FILE` produces if FILE has no trailing newline. */
 export const MISSING_NEWLINE_WARNING = "this key is ignored because there is no newline before it";
 
@@ -72,11 +67,6 @@ export function parsePublicKeys(file: string, bytes: Uint8Array): PublicKeys {
     const found = parseLine(line);
     if (found.kind === "key") {
       const { key, until, comment } = found;
-      for (const name of found.ignored) {
-        const what = `the option ${name}= is ignored, so this key ${IGNORED_RESTRICTIONS.get(name)}`;
-        const remedy = "remove the option, and restrict access with a firewall and upload-keys";
-        warnings.push({ file, line: index + 1, col: start + 1, what, remedy });
-      }
       if (comment !== "" && !comments.has(key)) comments.set(key, comment);
       if (until === null) keys.add(key);
       else expiring.set(key, Math.max(until, expiring.get(key) ?? until));
@@ -103,7 +93,6 @@ type ParsedLine =
       readonly key: PublicKey;
       readonly until: number | null;
       readonly comment: string;
-      readonly ignored: readonly string[];
     }
   | {
       readonly kind: "wrong" | "never"; // "never" is a well-formed line whose key cannot match any signature.
@@ -186,10 +175,16 @@ function parseLine(line: string): ParsedLine {
       "the option cert-authority is not supported",
       "list the keys themselves, one per line",
     );
+  const unenforced = UNENFORCED_OPTIONS.find((name) => names.includes(name));
+  if (unenforced !== undefined)
+    return wrongLine(
+      0,
+      `the option ${unenforced}= cannot be enforced, so this key is not accepted`,
+      "remove the option, and restrict access with a firewall and upload-keys",
+    );
   const until = expiryIn(options);
   const comment = commentIn(line.slice(blobAt + fieldAt(line, blobAt).length));
-  const ignored = [...IGNORED_RESTRICTIONS.keys()].filter((name) => names.includes(name));
-  if (until !== "bad_date") return { kind: "key", key: key.key, until, comment, ignored };
+  if (until !== "bad_date") return { kind: "key", key: key.key, until, comment };
   const remedy = 'use expiry-time="YYYYMMDDZ" or "YYYYMMDDHHMMSSZ", or omit the Z for local time';
   return wrongLine(0, "expiry-time is not a valid date", remedy);
 }

@@ -5,7 +5,7 @@
  */
 import { X509Certificate } from "node:crypto";
 import { accessSync, constants, existsSync, statSync } from "node:fs";
-import { basename, join, relative } from "node:path";
+import { basename, join } from "node:path";
 import {
   type DirectoryConfig,
   type KeyRing,
@@ -16,7 +16,6 @@ import { HOOK_EVENTS, type HookEvent, hookEventLabels } from "../../../kernel/co
 import type { PublicKey } from "../../../kernel/signatures/public-key.ts";
 import type { LoadedConfig } from "../config/load-config.ts";
 import { keepListProblems } from "../config/keep-list.ts";
-import { readKeyFiles } from "../config/credentials/key-files.ts";
 import { unreachablePeerWarnings } from "../config/peers-file.ts";
 import { type ConfigProblem, fileProblem } from "../../config/config-problem.ts";
 import { referencedKeyNames } from "../config/warnings/misnamed-files.ts";
@@ -71,7 +70,6 @@ export function checkConfig(
   const lines = [
     ...directories.flatMap((each) => describeDirectory(each, settings)),
     ...describeKeys(keys, referencedKeyNames(directories)),
-    ...describeInvalidKeyFiles(path),
     ...(cantal ? ["peers: provided by the local Cantal agent"] : peers.map(({ text }) => `peer ${text}`)),
     ...(settings.zone === null ? [] : [`zone ${settings.zone}`]),
     ...describeRates(settings),
@@ -233,18 +231,6 @@ function describeKeys(
       return lineOf(key, `${directory}${name ?? "master"}.key`, end);
     }),
   ];
-}
-
-/**
- * Explains that a running server may have other keys than those listed, because it keeps an invalid file's previous
- * keys.
- */
-function describeInvalidKeyFiles(path: string): readonly string[] {
-  return Array.from(
-    new Set(readKeyFiles(path).problems.map(({ file }) => relative(path, file))),
-    (file) =>
-      `${file} is invalid: until you fix it, a running server keeps the file's previous keys, including removed ones, and lists them at /status/`,
-  );
 }
 
 /** Returns the unexpired upload keys in `keys/NAME.key`, or in `master.key` if `name` is null. */

@@ -5,7 +5,6 @@
 import type { Event, OperatorFiles } from "../../../kernel/boundary/event.ts";
 import type { LogEvent } from "../../../kernel/boundary/log-events.ts";
 import { type ConfigProblem, formatConfigProblem } from "../../config/config-problem.ts";
-import { escapeForTerminal } from "../../process/io/terminal-escaping.ts";
 import type { Log } from "../monitoring/log.ts";
 
 export type FileErrorTracker = {
@@ -14,22 +13,14 @@ export type FileErrorTracker = {
    *
    * @param warnings problems that do not keep the files from taking effect; the status page shows them only if there
    *   are no errors
-   * @param consequences  the consequence of each file's errors, by path
    */
-  update(
-    problems: readonly ConfigProblem[],
-    log: Log,
-    warnings?: readonly ConfigProblem[],
-    consequences?: ErrorConsequences,
-  ): void;
+  update(problems: readonly ConfigProblem[], log: Log, warnings?: readonly ConfigProblem[]): void;
   /**
    * Returns a kernel event that describes the current file error, or no events if the error is unchanged since the last
    * call.
    */
   takeEvents(): readonly Event[];
 };
-
-type ErrorConsequences = ReadonlyMap<string, string>;
 
 /** The log event for each group of files. In these names, "kept" means that the last known good value stays active. */
 const LOG_EVENTS = {
@@ -44,7 +35,7 @@ const LOG_EVENTS = {
 const FALLBACK_MESSAGES = {
   configuration:
     "the previous configuration stays active, and changes to keys and peers are postponed: fix the file, then send SIGHUP",
-  keys: "the previous keys of an invalid file stay active until you fix it",
+  keys: "only the keys on valid lines are accepted",
   peers: "the previous peers stay active",
   // The very first key file may be invalid, so there may be no previous keys.
   "cluster key": "the server keeps its previous cluster keys, or stays unencrypted if it had none",
@@ -57,10 +48,8 @@ export function createFileErrorTracker(files: OperatorFiles): FileErrorTracker {
   let lastReport = "";
   let pendingEvents: readonly Event[] = [];
   return {
-    update(problems, log, warnings = [], consequences = new Map()) {
-      const report = [...[...problems, ...warnings].map(formatConfigProblem), ...consequences.values()].join(
-        "\n",
-      );
+    update(problems, log, warnings = []) {
+      const report = [...problems, ...warnings].map(formatConfigProblem).join("\n");
       if (report === lastReport) return;
       lastReport = report;
       for (const problem of problems) log.trace(LOG_EVENTS[files], { problem: formatConfigProblem(problem) });
@@ -69,7 +58,7 @@ export function createFileErrorTracker(files: OperatorFiles): FileErrorTracker {
         {
           kind: "files_kept",
           files,
-          why: summariseErrors(files, problems, consequences) ?? summariseWarnings(warnings),
+          why: summariseErrors(files, problems) ?? summariseWarnings(warnings),
         },
       ];
     },
@@ -128,29 +117,18 @@ function summariseWarnings(warnings: readonly ConfigProblem[]): string | null {
   return warnings.slice(0, LISTED_MAX).map(formatConfigProblem).join("; ") + rest;
 }
 
-/**
- * Summarises errors for the status page: the first error of each file, starting with the files that have an entry in
- * `consequences`.
- */
-function summariseErrors(
-  files: OperatorFiles,
-  problems: readonly ConfigProblem[],
-  consequences: ErrorConsequences,
-): string | null {
+/** Summarises errors for the status page: the first error of each file. */
+function summariseErrors(files: OperatorFiles, problems: readonly ConfigProblem[]): string | null {
   if (problems.length === 0) return null;
   const byFile = new Map<string, { readonly first: ConfigProblem; readonly more: number }>();
   for (const problem of problems) {
     const { first = problem, more = -1 } = byFile.get(problem.file) ?? {};
     byFile.set(problem.file, { first, more: more + 1 });
   }
-  const summaries = [...byFile]
-    .toSorted(([a], [b]) => Number(consequences.has(b)) - Number(consequences.has(a)))
-    .slice(0, LISTED_MAX)
-    .map(([file, { first, more }]) => {
-      const rest = more === 0 ? "" : ` (and ${more} more in this file)`;
-      const consequence = consequences.get(file);
-      return `${formatConfigProblem(first)}${rest}${consequence === undefined ? "" : `; ${escapeForTerminal(consequence)}`}`;
-    });
+  const summaries = [...byFile.values()].slice(0, LISTED_MAX).map(({ first, more }) => {
+    const rest = more === 0 ? "" : ` (and ${more} more in this file)`;
+    return `${formatConfigProblem(first)}${rest}`;
+  });
   const others = byFile.size > LISTED_MAX ? [`${byFile.size - LISTED_MAX} more files are invalid`] : [];
   return [...summaries, ...others, FALLBACK_MESSAGES[files]].join("; ");
 }

@@ -171,14 +171,12 @@ export function createLiveConfig({ path, db, start, host, security }: LiveConfig
       ...lists.flatMap((each) => pollKeepList(each, log)),
     ];
     const isHeldBack = isReloadPending && !recheckAfterFailedReload(log);
-    const { ring, problems, warnings, lingering } = keys.poll(!isHeldBack);
+    const { ring, problems, warnings } = keys.poll(!isHeldBack);
     if (ring !== null)
       log.trace("keys_loaded", { keys: new Set([ring.master, ...ring.named.values()].flat()).size });
     const keyEvents = ring === null ? [] : [{ kind: "keys_changed", keys: ring } as const];
-    // Do not repeat key file errors that a failed reload has already reported, unless they are preventing a key from
-    // being revoked.
-    const isAlreadyReported = isHeldBack && lingering.size === 0;
-    keyErrors.update(isAlreadyReported ? [] : problems, log, warnings, lingering);
+    // A failed reload has already reported the errors in key files.
+    keyErrors.update(isHeldBack ? [] : problems, log, warnings);
     if (isHeldBack) {
       const problemEvents = [configuration, keyErrors].flatMap((each) => each.takeEvents());
       return { events: [...keyEvents, ...listEvents, ...problemEvents], peers: null };

@@ -1,7 +1,7 @@
 /**
- * Reloads the public SSH keys while the server runs. Each file is handled separately. An invalid file keeps its
- * previous keys, because half a list would lock users out. A key removed from a valid file is revoked, whatever is
- * wrong with other files.
+ * Reloads the public SSH keys while the server runs. As at start-up, the valid lines of each file are its keys, so a typing
+ * error never keeps a removed key valid. A file that has only just become invalid may be half-written, so it keeps its
+ * previous keys for a moment.
  */
 import { existsSync } from "node:fs";
 import { dirname, join } from "node:path";
@@ -13,8 +13,8 @@ import {
   type KeyFiles,
   buildKeyRing,
 } from "../config/credentials/key-files.ts";
-import { type ConfigProblem, quoteForMessage } from "../../config/config-problem.ts";
-import { MISSING_NEWLINE_WARNING, printFingerprint } from "../../crypto/ssh-keys/public-keys.ts";
+import type { ConfigProblem } from "../../config/config-problem.ts";
+import { MISSING_NEWLINE_WARNING } from "../../crypto/ssh-keys/public-keys.ts";
 
 export type LiveKeys = {
   /** Returns the errors in key files that have appeared since start-up. */
@@ -33,12 +33,10 @@ export type KeyPollResult = {
    * Lines that were already invalid at start-up, or are missing a line break. They do not block other keys in the file.
    */
   readonly warnings: readonly ConfigProblem[];
-  /**
-   * For each invalid key file or directory, a message that names the keys which cannot be revoked until the error is
-   * fixed.
-   */
-  readonly lingering: ReadonlyMap<string, string>;
 };
+
+/** The time that a writer gets to complete an invalid file. */
+const WRITE_GRACE_MS = 2_000;
 
 /** Creates the reloader. `checkDirectoryExists` returns a problem if the configuration directory or its `configs/` is missing. */
 export function createLiveKeys(path: string, checkDirectoryExists: () => readonly ConfigProblem[]): LiveKeys {
@@ -46,20 +44,22 @@ export function createLiveKeys(path: string, checkDirectoryExists: () => readonl
   const start = read();
   const startupProblems = new Set(start.problems.map(problemIdentity));
   const isNew = (problem: ConfigProblem): boolean => !startupProblems.has(problemIdentity(problem));
-  /** The last valid content of each key file. */
-  let lastValid = start.files;
+  /** The keys of each file, or its previous ones while it may be half-written. */
+  let current = start.files;
   /**
-   * A snapshot of `lastValid` from the last poll that was allowed to add keys. Keys that are not in it stay inactive
+   * A snapshot of `current` from the last poll that was allowed to add keys. Keys that are not in it stay inactive
    * until the next such poll.
    */
   let granted = start.files;
   let activeRingText: string | null = null;
   /**
    * The result of the last poll, reused while the key files are unchanged. Null if that poll was not allowed to add
-   * keys.
+   * keys, or was waiting for a writer.
    */
   let last: { readonly found: LoadedKeyFiles; readonly look: KeyPollResult } | null = null;
   let generation = 0;
+  /** When each invalid file or directory was first found to be invalid, on the monotonic clock. */
+  let invalidSince = new Map<string, number>();
 
   return {
     problems: () => read().problems.filter(isNew),
@@ -74,17 +74,20 @@ export function createLiveKeys(path: string, checkDirectoryExists: () => readonl
       const problems = all.filter(isNew);
       // An unmounted file system looks like an empty directory. In that case, do not treat the key files as deleted.
       const isUnmounted = lost.length > 0 && ![join(path, "peers.txt"), ...files.keys()].some(existsSync);
-      const invalidPaths = new Set(problems.map(({ file }) => file));
+      const now = performance.now();
+      invalidSince = new Map(problems.map(({ file }) => [file, invalidSince.get(file) ?? now]));
+      const isInGrace = (file: string): boolean =>
+        now - (invalidSince.get(file) ?? -Infinity) < WRITE_GRACE_MS;
       const keepsPrevious = (file: string): boolean =>
-        isUnmounted || invalidPaths.has(file) || invalidPaths.has(dirname(file));
+        isUnmounted || isInGrace(file) || isInGrace(dirname(file));
       const next = new Map<string, KeyFile>();
-      for (const file of new Set([...files.keys(), ...lastValid.keys()])) {
-        const content = (keepsPrevious(file) ? lastValid : files).get(file);
+      for (const file of new Set([...files.keys(), ...current.keys()])) {
+        const content = (keepsPrevious(file) ? current : files).get(file);
         if (content !== undefined) next.set(file, content);
       }
-      lastValid = next;
-      if (canAddKeys) granted = lastValid;
-      const active = canAddKeys ? lastValid : withoutNewKeys(lastValid, granted);
+      current = next;
+      if (canAddKeys) granted = current;
+      const active = canAddKeys ? current : withoutNewKeys(current, granted);
       const ring = buildKeyRing(active);
       const [before, text] = [activeRingText, serialiseKeyRing(ring)];
       activeRingText = text;
@@ -92,55 +95,15 @@ export function createLiveKeys(path: string, checkDirectoryExists: () => readonl
         ...all.filter((each) => !isNew(each)),
         ...doubts.filter(({ what }) => what === MISSING_NEWLINE_WARNING),
       ];
-      const lingering = findLingeringKeys(active, files, invalidPaths);
       const result = {
         ring: text === before ? null : ring,
         problems: [...problems, ...lost],
         warnings,
-        lingering,
       };
-      last = canAddKeys ? { found, look: result } : null;
+      last = canAddKeys && ![...invalidSince.keys()].some(isInGrace) ? { found, look: result } : null;
       return result;
     },
   };
-}
-
-const NAMED_KEYS_MAX = 10; // Most keys to name in the message for one invalid file.
-
-/**
- * Finds the keys that stay active only because their file is invalid: the file's valid lines omit them or give them an
- * earlier expiry.
- */
-function findLingeringKeys(
-  active: KeyFiles,
-  written: KeyFiles,
-  invalidPaths: ReadonlySet<string>,
-): KeyPollResult["lingering"] {
-  const names = new Map<string, readonly string[]>();
-  for (const [path, file] of active) {
-    const cause = [path, dirname(path)].find((each) => invalidPaths.has(each));
-    if (cause === undefined) continue;
-    const now = written.get(path);
-    const expiries = now === undefined ? null : expiryByKey(now);
-    const own = [...expiryByKey(file)]
-      .filter(([key, until]) => until > (expiries?.get(key) ?? -NEVER))
-      .map(([key]) => {
-        const comment = file.comments.get(key);
-        return comment === undefined
-          ? printFingerprint(key)
-          : `${quoteForMessage(comment)} (${printFingerprint(key)})`;
-      });
-    if (own.length > 0) names.set(cause, [...(names.get(cause) ?? []), ...own]);
-  }
-  return new Map(
-    Array.from(names, ([cause, all]) => {
-      const rest = all.length > NAMED_KEYS_MAX ? ` and ${all.length - NAMED_KEYS_MAX} more` : "";
-      return [
-        cause,
-        `keys that remain valid only because of this error: ${all.slice(0, NAMED_KEYS_MAX).join(", ")}${rest}`,
-      ];
-    }),
-  );
 }
 
 /**

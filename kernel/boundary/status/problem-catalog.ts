@@ -21,7 +21,7 @@ export const PROBLEMS = {
     "Run `ciruela setup` in the project that has the cluster's directory.",
   ],
   keys: [
-    "A deploy key file is invalid. Its previous keys stay active, including keys that you have removed from it.",
+    "A deploy key file is invalid. Only the keys on its valid lines are accepted.",
     "Fix the line that the message names.",
   ],
   peers: [

@@ -69,7 +69,7 @@ test("parsePublicKeys accepts a file with harmless extras such as comments, CRLF
   const text = Buffer.concat([
     Buffer.from(`\ufeff# a comment\r\n\r\n \t${VECTOR_1}\r\n${VECTOR_1} again\n`),
     Buffer.from([...Buffer.from(VECTOR_1), 0x20, 0xff, 0xfe, 0x0a]),
-    Buffer.from(`command="say \\"ssh-ed25519 x\\"",no-pty ${line}${"y".repeat(10_000)}`),
+    Buffer.from(`environment="A=say \\"ssh-ed25519 x\\"",no-pty ${line}${"y".repeat(10_000)}`),
   ]);
   const { keys, problems } = parse(text);
   expect(problems).toEqual([]);
@@ -80,7 +80,7 @@ test("parsePublicKeys accepts a file with harmless extras such as comments, CRLF
 test.each([
   ['expiry-time="20261126Z"', Date.UTC(2026, 10, 26)],
   ["EXPIRY-TIME=202611261530Z", Date.UTC(2026, 10, 26, 15, 30)],
-  ['no-pty,expiry-time="20261126153007Z",command="a,b \\"c=d\\""', Date.UTC(2026, 10, 26, 15, 30, 7)],
+  ['no-pty,expiry-time="20261126153007Z",environment="A=a,b \\"c=d\\""', Date.UTC(2026, 10, 26, 15, 30, 7)],
   ['expiry-time="20261126"', new Date(2026, 10, 26).getTime()],
   ['expiry-time="20260101Z",expiry-time="20270101Z"', Date.UTC(2026, 0, 1)],
 ])("parses the expiry time of a key with the options %s", (options, until) => {
@@ -130,7 +130,7 @@ test("rejects a key with the cert-authority option", () => {
       keys: [],
       problems: [expect.stringMatching(/^k:1:1: the option cert-authority is not supported: /)],
     });
-  expect(parse(`command="echo cert-authority" ${VECTOR_1}\n`).problems).toEqual([]);
+  expect(parse(`environment="A=echo cert-authority" ${VECTOR_1}\n`).problems).toEqual([]);
 });
 
 test("warns about RSA keys, and rejects other key types than Ed25519", () => {

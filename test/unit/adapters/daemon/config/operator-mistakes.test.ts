@@ -287,7 +287,7 @@ describe("an invalid key file", () => {
   const carl = `${newKeyPair("carl").public}\n`;
   const TYPO = "ssh-ed25519 AAAA!\n";
 
-  test("the status page and --check-config list the removed keys that stay active because their key file has an error", () => {
+  test("the status page shows the first error of each key file", () => {
     write("keys/team.key", KEY + carl);
     const poll = startPolling();
     poll();
@@ -295,16 +295,9 @@ describe("an invalid key file", () => {
     write("keys/ci.key", KEY + TYPO);
     expect(poll().page).toEqual([
       expect.stringMatching(
-        /^\S+team\.key:2:13: .* \(and 1 more in this file\); keys that remain valid only because of this error: "carl" \(SHA256:\S+\); \S+ci\.key:2:13: [^;]*; the previous keys of an invalid file/,
+        /^\S+ci\.key:2:13: [^;]*; \S+team\.key:2:13: .* \(and 1 more in this file\); only the keys on valid lines/,
       ),
     ]);
-    expect(runCheckConfig().text).toMatch(
-      /^keys\/team\.key is invalid: .* keeps the file's previous keys, including removed/m,
-    );
-    write("keys/team.key", KEY + carl + TYPO + TYPO);
-    expect(poll().page).toEqual([expect.not.stringContaining("carl")]);
-    write("keys/team.key", `${KEY}expiry-time="20200101Z" ${carl}${TYPO}`);
-    expect(poll().page).toEqual([expect.stringContaining('"carl"')]);
   });
 
   test.each([

@@ -5,7 +5,7 @@
 import { mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { afterAll, afterEach, beforeEach, describe, expect, test, vi } from "vitest";
+import { afterAll, afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
 import { loadConfigDirectory } from "../../../../../adapters/daemon/config/load-config.ts";
 import { newKeyPair } from "../../../../../adapters/crypto/ssh-keys/generate-key-pair.ts";
 import { parsePublicKeys } from "../../../../../adapters/crypto/ssh-keys/public-keys.ts";
@@ -54,14 +54,6 @@ function summarise({ events, peers }: ConfigChanges): readonly string[] {
     ),
     ...(peers === null ? [] : [`peers ${peers.map(({ host }) => host).join(" ")}`]),
   ];
-}
-
-/**
- * Returns the extra error expected after a failed reload: an invalid key file also reports the keys that stay active
- * only because of the error.
- */
-function expectedStaleKeyErrors(file: string): readonly unknown[] {
-  return file.endsWith(".key") ? [expect.stringMatching(/^keys: .* only because of this error: "test"/)] : [];
 }
 
 test.each([
@@ -120,10 +112,7 @@ test.each([
     if (invalidFile !== "master.key")
       write("master.key", readFileSync(join(configDirectory, "master.key"), "utf8") + newKeyLine());
     write(invalidFile, text);
-    expect(summarise(live.reload(log))).toEqual([
-      expect.stringMatching(pattern),
-      ...expectedStaleKeyErrors(invalidFile),
-    ]);
+    expect(summarise(live.reload(log))).toEqual([expect.stringMatching(pattern)]);
     write("peers.txt", "n3\n");
     expect(summarise(live.poll(log))).toEqual([]);
     write(invalidFile, original);
@@ -224,7 +213,7 @@ test("an unreadable peers.txt fails the whole reload", () => {
   expect(summarise(live.reload(log))).toEqual(["config_changed", "configuration: sound"]);
 });
 
-test("during a periodic configuration poll, an invalid key file blocks key changes but not peer changes", () => {
+test("during a periodic configuration poll, an invalid key file does not block peer changes", () => {
   write("master.key", "no key\n");
   write("peers.txt", "n4\n");
   expect(summarise(live.poll(log))).toEqual([expect.stringMatching(/^keys: .*master\.key:1:1/), "peers n4"]);
@@ -250,10 +239,7 @@ describe("key revocation while the configuration has errors", () => {
 
   const failedReload = (name: string, text: string) => (): void => {
     write(name, text);
-    expect(summarise(live.reload(log))).toEqual([
-      expect.stringMatching(/^configuration: /),
-      ...expectedStaleKeyErrors(name),
-    ]);
+    expect(summarise(live.reload(log))).toEqual([expect.stringMatching(/^configuration: /)]);
   };
   const CONFIG_ERRORS: readonly (readonly [string, () => void])[] = [
     ["another key file is invalid", () => write("keys/other.key", "no key\n")],
@@ -304,13 +290,28 @@ describe("key revocation while the configuration has errors", () => {
     expect([ring?.named.get("team"), ring?.ending[0]?.until]).toEqual([[hexOf(bob)], Date.UTC(2020, 0)]);
   });
 
-  test("a removed key is not revoked while its own key file or the keys directory is invalid", () => {
-    write("keys/team.key", `${bob}no key\n`);
-    expect(summarise(live.poll(log))).toEqual([expect.stringMatching(/^keys: .*team\.key:2:1/)]);
-    remove("keys");
-    write("keys", "");
-    expect(summarise(live.poll(log))).toEqual([expect.stringMatching(/^keys: .*not a directory/)]);
-  });
+  test.each([
+    ["its own file has a typing error", () => write("keys/team.key", `${bob}no key\n`), [hexOf(bob)]],
+    [
+      "its directory is unreadable",
+      () => {
+        remove("keys");
+        write("keys", "");
+      },
+      undefined,
+    ],
+  ])(
+    "a removed key is revoked although %s, once a writer has had time to finish",
+    (_, causeError, remaining) => {
+      vi.useFakeTimers({ toFake: ["performance"] });
+      onTestFinished(() => void vi.useRealTimers());
+      causeError();
+      expect(summarise(live.poll(log))).toEqual([expect.stringMatching(/^keys: /)]);
+      expect(summarise(live.poll(log))).toEqual([]);
+      vi.advanceTimersByTime(5_000);
+      expect(keyringOf(live.poll(log)).named.get("team")).toEqual(remaining);
+    },
+  );
 });
 
 describe("a missing configuration directory", () => {

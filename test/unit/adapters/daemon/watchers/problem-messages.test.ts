@@ -205,7 +205,7 @@ const PROBLEM_CASES: Readonly<Record<ProblemKind, ProblemCase>> = {
   ],
   keys: [
     () => changeConfigFile("master.key", "no key\n"),
-    /master\.key:1:1: .*the previous keys of an invalid file stay active/,
+    /master\.key:1:1: .*only the keys on valid lines are accepted/,
   ],
   peers: [
     () => changeConfigFile("peers.txt", "n1\nn 2\n"),

@@ -91,13 +91,13 @@ test.each(["true", "True", "TRUE", "false", "False", "FALSE"])("reads %s as a bo
   expect(values === null ? null : optionReaders(values, report).bool("option")).toBe(word.length === 4);
 });
 
-test("accepts a public key with the SSH options from= and command=, but warns that they are ignored", () => {
-  const { keys, warnings } = parsePublicKeys("f", Buffer.from(`no-pty,From="192.0.2.1",command="x" ${KEY}`));
-  expect(keys).toHaveLength(1);
-  expect(warnings.map(({ what }) => what)).toEqual([
-    expect.stringContaining("from= is ignored"),
-    expect.stringContaining("command= is ignored"),
-  ]);
+test.each([
+  ['no-pty,From="192.0.2.1"', 0, ["the option from= cannot be enforced, so this key is not accepted"]],
+  ['restrict,command="x"', 0, ["the option command= cannot be enforced, so this key is not accepted"]],
+  ["restrict,no-pty,no-port-forwarding", 1, []],
+])("a line with the SSH options %s has %i keys", (options, count, causes) => {
+  const { keys, problems, warnings } = parsePublicKeys("f", Buffer.from(`${options} ${KEY}`));
+  expect([keys.length, problems.map(({ what }) => what), warnings]).toEqual([count, causes, []]);
 });
 
 test.each(["Z", "z", "UTC", "utc"])("reads an expiry-time that ends in %s as UTC, like sshd", (zone) => {
