@@ -27,7 +27,7 @@ beforeAll(async () => {
 });
 afterAll(() => rig.close());
 
-/** Runs a program that has `options` for `connect`, and returns what it passes to `report`. It must print nothing else. */
+/** Runs a program that has `options` for `connect`, and returns what it passes to `report`. It must print nothing but the library's warnings. */
 async function run(extension: "mjs" | "cjs", text: string, flags: readonly string[] = []): Promise<unknown> {
   const file = rig.path(`program-${programs++}.${extension}`);
   const options = JSON.stringify({ hosts: [rig.addressOf(1)], port: rig.port, key: rig.keyFile });
@@ -35,7 +35,9 @@ async function run(extension: "mjs" | "cjs", text: string, flags: readonly strin
     file,
     `const options = ${options};\nconst report = (value) => console.log(JSON.stringify(value));\n${text}`,
   );
-  const result = await collectOutput(spawn(process.execPath, [...flags, file], { env: rig.environment() }));
+  const result = await collectOutput(
+    spawn(process.execPath, ["--disable-warning=CiruelaWarning", ...flags, file], { env: rig.environment() }),
+  );
   expect(result).toMatchObject({ status: 0, stderr: "" });
   return JSON.parse(result.stdout);
 }
@@ -49,6 +51,20 @@ const RESOURCES = `() => ({
   timers: process.getActiveResourcesInfo().filter((kind) => kind === "Timeout").length,
   signals: process.eventNames().filter((name) => String(name).startsWith("SIG")),
 })`;
+
+test("passes warnings to the process if the caller has no callback for them", async () => {
+  const warnings = await run(
+    "mjs",
+    `import { connect } from "ciruela";
+    const warnings = [];
+    process.on("warning", ({ name, code }) => warnings.push([name, code]));
+    const cluster = await connect(options);
+    await cluster.deploy("/site/warned", { files: { "a.db": "SQLite format 3\\0\\x10\\0\\x02\\x02".padEnd(512, "\\0") } });
+    await cluster.close();
+    report(warnings);`,
+  );
+  expect(warnings).toContainEqual(["CiruelaWarning", "sqlite_wal"]);
+});
 
 test("leaves no descriptor, timer or signal handler after close, even with calls in progress", async () => {
   // The client caches the hashes and the index of a directory with this many files.

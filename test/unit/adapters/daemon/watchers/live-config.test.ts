@@ -120,7 +120,7 @@ test.each([
     const isKeyFile = invalidFile === "master.key";
     expect(summarise(live.poll(log))).toEqual([
       ...(isKeyFile
-        ? [expect.stringMatching(/fixed, but not reloaded yet: send SIGHUP/), "keys: sound"]
+        ? [expect.stringMatching(/fixed, but not reloaded yet: send SIGHUP/)]
         : ["keys_changed", "configuration: sound"]),
       "peers n3",
     ]);
