@@ -94,6 +94,8 @@ test.each([
       { ...lastRemovalIn(node), tries },
       code === "ok" ? DONE : failureOf(code),
     );
+    // A path that was signed again meanwhile is no fault of the disk.
+    expect(node.retention.errors.has(PATH)).toBe(code !== "ok" && code !== "state_changed");
     retention.retryRemovals(at(1_000 * 2 ** tries - 1));
     expect([takeNames(), node.gc.oldTrees.length]).toEqual([effects, trees]);
     retention.retryRemovals(at(1_000 * 2 ** tries));
