@@ -53,6 +53,7 @@ test("unit tests kill a mutant that breaks them, but not a harmless one", async 
   const { sample, harmless, fatal } = await drawPlantedSample();
   const files = ["test/unit/kernel/block-scheduling/blocks/block-states.test.ts"];
   const { verdicts, failing } = await judgeByTests(sample, [harmless, fatal], {
+    filters: [],
     files,
     jobs: 1,
     memoise: (_, run) => run(),

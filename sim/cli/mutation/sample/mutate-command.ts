@@ -119,6 +119,7 @@ With --ci, the scripts that CI runs replace the seeds, and all its in-process te
           ? null
           : await judgeByTests(sample, survivors, {
               files: testFiles,
+              filters: ci ? ["--tags-filter=!full"] : [],
               jobs,
               memoise: memoiseFor([
                 ...inputs,

@@ -41,16 +41,23 @@ export function judgeByTests(
   survivors: readonly SampledMutant[],
   {
     files,
+    filters,
     jobs,
     memoise,
-  }: { readonly files: readonly string[]; readonly jobs: number | null; readonly memoise: Memoise },
+  }: {
+    readonly files: readonly string[];
+    /** Options of Vitest that select tests within the files. */
+    readonly filters: readonly string[];
+    readonly jobs: number | null;
+    readonly memoise: Memoise;
+  },
 ): Promise<{ readonly verdicts: ReadonlyMap<number, TestVerdict>; readonly failing: readonly string[] }> {
   return withSourceCopy(async (directory, abortSignal) => {
     for (const [file, text] of instrumented) await writeFile(join(directory, file), text);
     await appendFile(join(directory, SETUP_FILE), RECORD_HITS);
 
     async function measure(batch: readonly string[]): Promise<readonly FileBaseline[]> {
-      const run = await runVitest(directory, batch, BASELINE_TIMEOUT_MS, abortSignal);
+      const run = await runVitest(directory, [...batch, ...filters], BASELINE_TIMEOUT_MS, abortSignal);
       if (typeof run === "string") throw new Error(`the unit tests did not finish without mutants: ${run}`);
       const passed = run.passedFiles
         .filter((file) => batch.includes(file))
@@ -68,7 +75,7 @@ export function judgeByTests(
       batch: readonly FileBaseline[],
     ): Promise<string | null> {
       const timeoutMs = batch.reduce((sum, { ms }) => sum + HANG_FACTOR * ms, HANG_ALLOWANCE_MS);
-      const args = [...batch.map(({ file }) => file), "--bail=1"];
+      const args = [...batch.map(({ file }) => file), ...filters, "--bail=1"];
       const run = await runVitest(directory, args, timeoutMs, abortSignal, {
         env: { [ACTIVE_VARIABLE]: JSON.stringify(ids) },
         // Large batches run one after another, so each may use all CPUs.

@@ -154,7 +154,9 @@ test("concurrent updates through one object take turns, also after one has throw
   expect(served("turns/count")).toEqual(["5", "5", "5"]);
 });
 
-test("history, diff, status, a read of a kept version and rollback agree on the versions", async () => {
+test("history, diff, status, a read of a kept version and rollback agree on the versions", {
+  tags: "full",
+}, async () => {
   const first = await cluster.deploy("/site/past", { files: { a: "1", gone: "x" } });
   const second = await cluster.deploy("/site/past", { files: { a: "22", new: "y" } });
   expect(await cluster.history("/site/past")).toMatchObject([

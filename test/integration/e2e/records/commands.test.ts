@@ -71,7 +71,7 @@ const logOf = async (path: string) =>
     ({ type }) => type === "event",
   );
 
-test.concurrent("a message reaches history, status and hooks as text", async () => {
+test.concurrent("a message reaches history, status and hooks as text", { tags: "full" }, async () => {
   const message = "Fix <b>$(id)</b>";
   await succeed(sync("/site/noted", "noted", "--message", message, "--meta", "ticket=OPS-12"));
   const [history, status] = await Promise.all([

@@ -51,7 +51,9 @@ test("sync deploys none of its sources if one has a secret, and patch refuses it
   expect([patched.status, namesAt("a")], patched.stderr).toEqual([65, ["page"]]);
 });
 
-test("promote and rollback publish a secret that is not live only if the user names the version", async () => {
+test("promote and rollback publish a secret that is not live only if the user names the version", {
+  tags: "full",
+}, async () => {
   await deploy("staging", { page: "1", "tls.pem": rig.key.privateText }, "--exclude", "!tls.pem");
   const promote = ["promote", "--from", "/site/staging", "--to", "/site/live"];
   const promoted = await run(...promote);

@@ -64,7 +64,7 @@ beforeEach(() => {
   commit(".");
 });
 
-describe("a CI job", () => {
+describe("a CI job", { tags: "full" }, () => {
   test("revokes a key that an earlier job has added, also on a minority", async () => {
     append("master.key", EXTRA);
     await push();

@@ -1,7 +1,7 @@
 /**
  * Tests the cluster directory in real Git repositories: its history, its ignore rules and its merge conflicts.
  *
- * @module-tag ci
+ * @module-tag full
  */
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";

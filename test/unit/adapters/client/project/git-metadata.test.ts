@@ -1,7 +1,7 @@
 /**
  * Tests what the client reads from real Git repositories.
  *
- * @module-tag ci
+ * @module-tag full
  */
 import { cpSync, existsSync, mkdirSync, mkdtempSync, rmSync, utimesSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";

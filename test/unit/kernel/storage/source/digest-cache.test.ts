@@ -1,6 +1,8 @@
 /**
  * Tests the digest cache that the client keeps between uploads of a directory. It must save reads without ever changing
  * the resulting image.
+ *
+ * @module-tag full
  */
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test, vi } from "vitest";
 import type { Effect } from "../../../../../kernel/boundary/effect.ts";
