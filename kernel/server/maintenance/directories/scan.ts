@@ -26,7 +26,7 @@ import {
   nextRescanAt,
 } from "./reload.ts";
 import { applyRescan, isBusy, recordCompleteness } from "./rescan.ts";
-import { beginJoinIfEmpty } from "../../replication/anti-entropy/join.ts";
+import { beginJoinAfterReload, beginJoinIfEmpty } from "../../replication/anti-entropy/join.ts";
 
 /** Starts the next scan that is due, once its directory has no pending work. */
 export function scanNextDirectory(node: NodeState): void {
@@ -91,6 +91,7 @@ export function handleDirectoryScan(node: NodeState, requested: DirectoryConfig,
     each.key === key || node.directories.paths.has(`/${each.key}` as VPath);
   setDirectories(node, configuredDirectories(node).filter(isServed));
   const images = startServing(node, [directory]);
+  beginJoinAfterReload(node);
   resumeDirectory(node, directory, images);
 }
 

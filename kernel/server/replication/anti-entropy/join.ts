@@ -29,6 +29,13 @@ export function beginJoinIfEmpty(node: NodeState): void {
   if (services.isNew) beginJoin(node);
 }
 
+/** A reload may have given a new server its first hook. The join must begin before the first version arrives. */
+export function beginJoinAfterReload(node: NodeState): void {
+  // Only the end of a scan shows whether an added directory has data.
+  if (node.directories.states.size > 0) return;
+  if (!node.antiEntropy.catchUp.isDone && node.services.isNew) beginJoinIfEmpty(node);
+}
+
 export function beginJoin({ services, config }: NodeState): void {
   if (services.join !== null) return;
   if (config.directories.every(({ key }) => settingsOf(config.settings, key).after === null)) return;
@@ -40,8 +47,7 @@ export function beginJoin({ services, config }: NodeState): void {
 export function updateJoin(node: NodeState): void {
   const { services, antiEntropy } = node;
   const { isDone, awaited: missing } = antiEntropy.catchUp;
-  // A reload may have given a new server its first hook.
-  if (!isDone && services.isNew) beginJoinIfEmpty(node);
+  beginJoinAfterReload(node);
   const { join } = services;
   if (join === null) return;
   if (missing === null) {
