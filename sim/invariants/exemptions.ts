@@ -17,7 +17,7 @@ type Ground =
 export type Exemption = {
   /** The page, relative to `docs/`. */
   readonly page: string;
-  /** What the page grants, as plain text. The playground displays it. */
+  /** The sentence that grants the exemption, as plain text. The playground displays it. */
   readonly sentence: string;
 } & (
   | { readonly ground: Exclude<Ground, "reported"> }
