@@ -8,6 +8,8 @@ import { TEST_TIMEOUT_MS, WAIT_TIMEOUT_MS } from "./test/support/time-limits.ts"
 delete process.env["NODE_EXTRA_CA_CERTS"];
 // Tests isolate the client by replacing HOME, which this variable would override.
 delete process.env["XDG_CONFIG_HOME"];
+// With this, a client refuses an unknown cluster. The tests of that set it themselves.
+delete process.env["CI"];
 
 const FILES = listTestFiles();
 

@@ -109,7 +109,6 @@ class Example {
     for (const server of SERVERS) {
       const [files, config] = [this.pathOn(server, "files"), this.pathOn(server, "config")];
       copyFiles(join(source, "server"), files, (text) => this.localise(text, server));
-      fs.mkdirSync(join(config, "empty"), { recursive: true });
       fs.cpSync(join(files, "ciruela"), config, { recursive: true });
       for (const file of fs.readdirSync(join(config, "configs")))
         fs.mkdirSync(this.pathOn(server, basename(file, ".yaml")));

@@ -169,7 +169,7 @@ export async function serve(options: ServeOptions): Promise<RunningServer> {
     },
   });
   const clock = createClock(options.wall);
-  const hooks = createHookRunner();
+  const hooks = createHookRunner(`${options.db}/hook-runs`);
   const names = createHostResolver({ port: options.port });
   const stats = createProcessStats();
   const memory = createMemoryRelease();
@@ -229,7 +229,6 @@ export async function serve(options: ServeOptions): Promise<RunningServer> {
     pages: createPageClient({ localHost: host, dialler }),
     tracer: traceTo([options.changeLog, log]),
     ready: () => void listen(),
-    settleMode: (mode) => applyConfigChanges({ events: options.files.adoptMode(mode, log), peers: null }),
     measureSpace: () => space.measure(),
     failed: (code, detail) => void close({ kind: "failed", code, detail }),
     stopped: () => void close({ kind: "stopped" }),

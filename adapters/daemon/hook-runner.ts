@@ -1,8 +1,14 @@
 /**
  * Runs the operator's hook commands, without a shell and as the server's user. Each command gets its own process group,
  * so that a timeout also kills its child processes. `systemctl` runs in the same way.
+ *
+ * By default, each hook runs in a new, empty directory. Interpreters load code from their working directory, so in the
+ * deployed files a deploy key could gain the server's privileges.
  */
+import { mkdirSync, mkdtempSync } from "node:fs";
+import { rm } from "node:fs/promises";
 import { delimiter, isAbsolute, join } from "node:path";
+import { VERSION_DIRECTORY } from "../../kernel/boundary/config.ts";
 import type { HookRun } from "../../kernel/boundary/effect.ts";
 import type { HookOutcome } from "../../kernel/core/model/hook-report.ts";
 import { nameOf, type OpId, suffixOf } from "../../kernel/core/model/ids.ts";
@@ -11,6 +17,7 @@ import { HOOK_OUTPUT_LENGTH_MAX } from "../../kernel/core/wire/limits.ts";
 import { variablesOf } from "../../kernel/core/model/record.ts";
 import type { HookRunner } from "../runtime/ports.ts";
 import { type RunningProcess, sendSignal, startProgramWithRetry } from "../process/spawn.ts";
+import { errnoOf } from "../process/io/os-error.ts";
 import { parseSystemctlResult, systemctlArgumentsOf } from "./systemctl.ts";
 import { treeOf } from "../../kernel/storage/io/trees.ts";
 
@@ -18,26 +25,49 @@ const KILL_GRACE_MS = 5_000;
 const GROUP_POLL_MS = 100;
 /** How long to wait for remaining output after a hook exits. A background process may keep its pipes open. */
 const OUTPUT_DRAIN_MS = 200;
-/** In a hook's arguments, this is replaced with the image's directory. */
-const PLACEHOLDER = "{}";
 
 export type ClosableHookRunner = HookRunner & {
   /** Kills all running hooks at shutdown, without calling their callbacks. */
   close(): void;
 };
 
-/** Creates the hook runner. `killGraceMs` is the time between sending SIGTERM and SIGKILL to a hook. */
-export function createHookRunner(killGraceMs = KILL_GRACE_MS): ClosableHookRunner {
+/**
+ * @param scratch the parent of the hooks' empty directories
+ * @param killGraceMs the time between sending SIGTERM and SIGKILL to a hook
+ */
+export function createHookRunner(scratch: string, killGraceMs = KILL_GRACE_MS): ClosableHookRunner {
   const running = new Map<OpId, AbortController>();
   let isClosed = false;
+  /** Deletes the directories of a server that was killed. It waits for the first hook, when we hold the database lock. */
+  let cleaned: Promise<void> | undefined;
+
+  async function runInEmptyDirectory(command: Command, stop: AbortSignal): Promise<HookOutcome> {
+    await (cleaned ??= removeTree(scratch));
+    let cwd: string;
+    try {
+      mkdirSync(scratch, { recursive: true });
+      cwd = mkdtempSync(join(scratch, "run-"));
+    } catch (error) {
+      return {
+        kind: "failed",
+        how: `cannot create a working directory in ${scratch} (${errnoOf(error)})`,
+        output: "",
+      };
+    }
+    return runCommand(command, cwd, stop, killGraceMs).finally(() => void removeTree(cwd));
+  }
 
   function start(op: OpId, command: Command, done: (end: HookOutcome) => void): void {
     if (isClosed) return;
     const stop = new AbortController();
     running.set(op, stop);
-    const { timeoutMs } = command;
+    const { timeoutMs, cwd } = command;
     const timer = setTimeout(() => stop.abort(`timed out after ${timeoutMs / 1_000} s`), timeoutMs);
-    void runCommand(command, stop.signal, killGraceMs).then((end) => {
+    const outcome =
+      cwd === undefined
+        ? runInEmptyDirectory(command, stop.signal)
+        : runCommand(command, cwd, stop.signal, killGraceMs);
+    void outcome.then((end) => {
       clearTimeout(timer);
       running.delete(op);
       if (!isClosed) done(end);
@@ -74,21 +104,26 @@ export function createHookRunner(killGraceMs = KILL_GRACE_MS): ClosableHookRunne
 
 type Command = {
   readonly argv: readonly string[];
-  readonly cwd: string;
+  readonly cwd: string | undefined;
   readonly env: NodeJS.ProcessEnv;
   readonly input: Uint8Array;
   readonly timeoutMs: number;
 };
 
+/** A failure is ignored, because the next hook gets another directory. */
+function removeTree(path: string): Promise<void> {
+  return rm(path, { recursive: true, force: true }).catch(() => {});
+}
+
 function hookCommandOf(run: HookRun): Command {
   const { command, directory, timeoutMs } = run.hook;
   const imageDirectory = imageDirectoryOf(run);
   return {
-    argv: command.map((word) => word.replaceAll(PLACEHOLDER, imageDirectory)),
-    cwd: directory ?? imageDirectory,
+    argv: command.map((word) => word.replaceAll(VERSION_DIRECTORY, imageDirectory)),
+    cwd: directory === VERSION_DIRECTORY ? imageDirectory : directory,
     env: {
       ...process.env,
-      ...(directory === undefined ? absolutePathsFirst() : {}),
+      ...(directory === VERSION_DIRECTORY ? absolutePathsFirst() : {}),
       ...environmentOf(run, imageDirectory),
     },
     input: run.changes,
@@ -98,7 +133,8 @@ function hookCommandOf(run: HookRun): Command {
 
 /** Runs one command to completion. Aborting `stop` kills it early, and the abort reason is reported as the cause. */
 async function runCommand(
-  { argv, cwd, env, input }: Command,
+  { argv, env, input }: Command,
+  cwd: string,
   stop: AbortSignal,
   killGraceMs: number,
 ): Promise<HookOutcome> {

@@ -96,7 +96,7 @@ async function start(
   );
   const read = loadConfigDirectory(path, options.dbDir);
   const wall = clockFile === null ? Date.now : createOffsetClock(clockFile);
-  const sources = { path, options: read.security, isForcedOpen: options.mode === "open" };
+  const sources = { path, options: read.security, isForcedOpen: options.mode === "open", host: options.host };
   const security = loadSecurity({ ...sources, wall: wall() }, readSavedMode(options.dbDir));
   const errors = [...(read.ok ? [] : read.problems), ...fatalSecurityProblems(security)];
   if (!read.ok || errors.length > 0)

@@ -137,8 +137,6 @@ export function createDriver(machine: Machine, ports: Ports): Driver {
         return ports.taker.take(effect.block, effect.given);
       case "ready":
         return ports.ready?.();
-      case "settle_mode":
-        return ports.settleMode?.(effect.mode);
       case "measure_space":
         return ports.measureSpace?.();
       case "failed":

@@ -13,7 +13,6 @@ import type { Event } from "../../kernel/boundary/event.ts";
 import type { Address, ConnId, Digest, MonoMs, Now, OpId, UnixMs } from "../../kernel/core/model/ids.ts";
 import type { ResponseInfo } from "../../kernel/boundary/status/relay.ts";
 import type { UploaderReport } from "../../kernel/boundary/upload-events.ts";
-import type { KeyedMode } from "../../kernel/boundary/security-mode.ts";
 import type { DiskRequest } from "../../kernel/storage/disk-requests.ts";
 import type { DiskResult } from "../../kernel/storage/disk-results.ts";
 
@@ -129,8 +128,6 @@ export type Ports = {
   readonly taker?: BlockSink;
   /** Called once, when a server can accept connections or a reader can accept block requests. */
   ready?(): void;
-  /** Called on a new server to persist the security mode that it has adopted from its peers. */
-  settleMode?(mode: KeyedMode): void;
   /** Servers only: measures free disk space now, and delivers the result as a `space` event. */
   measureSpace?(): void;
   /** Servers only: called if the server cannot start. */

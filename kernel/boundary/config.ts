@@ -1,6 +1,6 @@
 /** A server's validated configuration, and the default values of its internal limits and timeouts. */
 import type { Features } from "../core/features/feature.ts";
-import { type ByHookEvent, byHookEvent } from "../core/model/hook-events.ts";
+import { type ByHookEvent, byHookEvent, HOOK_EVENTS } from "../core/model/hook-events.ts";
 import { type Digest, keyOf, levelOf, type MachineId, type VPath } from "../core/model/ids.ts";
 import type { PublicKey } from "../signatures/public-key.ts";
 import type { RootName } from "../storage/io/syscall-types.ts";
@@ -99,10 +99,7 @@ export type ServerSettings = {
   /** Bandwidth limits in bytes per second, or null for unlimited. */
   readonly uploadRate: number | null;
   readonly downloadRate: number | null;
-  /**
-   * Directories that only their `downloadKeys` may read. Set here because older releases reject unknown options in
-   * `configs/`.
-   */
+  /** Directories that only their `downloadKeys` may read, even if that list is empty. */
   readonly enforceDownloadKeys: readonly string[];
   /** Default settings for all directories that have no entry in `directories`. */
   readonly everywhere: DirectorySettings;
@@ -148,9 +145,12 @@ export type Hook = {
   /** The time for which each of `units` must stay up. The default is `DEFAULT_SETTLE_MS`. */
   readonly settleMs?: number;
   readonly timeoutMs: number;
-  /** Absolute path of the hook's working directory. Defaults to the directory of the version. */
+  /** The hook's working directory: an absolute path, or `VERSION_DIRECTORY`. By default, each run gets an empty one. */
   readonly directory?: string;
 };
+
+/** In a hook's arguments and as its `directory`, this stands for the directory of the version. */
+export const VERSION_DIRECTORY = "{}";
 
 /** Long enough for an interpreter to load an application, and too long for our restarts to reach systemd's default start limit. */
 export const DEFAULT_SETTLE_MS = 2_000;
@@ -277,3 +277,16 @@ export const DEFAULT_LIMITS = {
   // newest entries are fetched from peers first. A backlog of this many offers starts bulk mode.
   longListingEntries: 128,
 } as const;
+
+/** Returns true if only its `downloadKeys` may read a directory of a closed cluster, instead of the keys that deploy there. */
+export function restrictsReads(
+  settings: ServerSettings,
+  { key, downloadKeys = [] }: DirectoryConfig,
+): boolean {
+  return downloadKeys.length > 0 || settings.enforceDownloadKeys.includes(key);
+}
+
+/** Returns true if `hook-directory: none` makes a command run among the deployed files. */
+export function runsHooksInVersion(settings: DirectorySettings): boolean {
+  return HOOK_EVENTS.some((event) => settings[event]?.directory === VERSION_DIRECTORY);
+}

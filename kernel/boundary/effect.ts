@@ -9,7 +9,6 @@ import type { Address, ConnId, ImageId, OpId } from "../core/model/ids.ts";
 import type { LogLine, TraceFields } from "./log-events.ts";
 import type { UploaderReport } from "./upload-events.ts";
 import type { Result } from "../core/base/result.ts";
-import type { KeyedMode } from "./security-mode.ts";
 import type { SystemctlRequest } from "./systemd.ts";
 import type { SignatureCheck } from "../signatures/payload.ts";
 import type { DiskRequest, ImageLocation } from "../storage/disk-requests.ts";
@@ -112,11 +111,6 @@ export type Effect =
    * block requests.
    */
   | { readonly kind: "ready" }
-  /**
-   * Switches a new server to the security mode that it has learnt from its peers. Completes with a `security_changed`
-   * event.
-   */
-  | { readonly kind: "settle_mode"; readonly mode: KeyedMode }
   /**
    * Asks the adapter to measure free disk space now and deliver a `space` event, instead of waiting for the next
    * periodic measurement.

@@ -51,7 +51,6 @@ export const LOG_EVENTS = {
   page_token_skipped: { level: "info", members: ["problem"] },
   certificate_kept: { level: "info", members: ["problem"] },
   security_changed: { level: "info", members: ["mode", "keys"] },
-  closed_server_followed: { level: "info", members: ["address"] },
   keep_list_problem: { level: "info", members: ["problem"] },
   config_changed: { level: "info", members: ["directories", "added", "removed"] },
   directory_added: { level: "info", members: ["directory", "images"] },

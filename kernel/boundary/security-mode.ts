@@ -22,11 +22,6 @@ export type Security = {
   readonly mode: SecurityMode;
   /** The accepted cluster keys. The first is used for sending. The list is only empty in `open` mode. */
   readonly keys: readonly KeyId[];
-  /**
-   * Set on a new server without a configured mode. It starts in `mixed` mode and switches to `closed` if a peer is
-   * closed.
-   */
-  readonly follows?: true;
 };
 
 /** The modes that require a cluster key. */

@@ -22,9 +22,8 @@ data:
     # ssh-ed25519 AAAA... deploy
   # The lines of the file that `ciruela-server token --add NAME -c .` writes.
   page-tokens.txt: ""
-  # The servers use TLS once the ciruela secret (see below) exists. In closed mode, they accept only TLS.
   server.yaml: |
-    # mode: closed
+    mode: closed
     keep-versions: 5
     # Three servers vote on conditional changes, and another server takes the seat of one that disappears.
     voter-count: 3
@@ -59,7 +58,7 @@ metadata:
   namespace: ciruela
 data: {}
 ---
-# For a closed cluster, run `ciruela-server keygen cluster.key` and create the secret, before or after the servers start:
+# The pods wait for the cluster key. Run `ciruela-server keygen cluster.key`, and create the secret:
 # kubectl --namespace ciruela create secret generic ciruela --from-file cluster.key
 apiVersion: v1
 kind: Service
@@ -94,12 +93,6 @@ spec:
     metadata:
       labels:
         app: ciruela
-      # A closed server requires HTTPS and a token, which annotations cannot supply. In closed mode, remove them, and give
-      # your scrape job the scheme, authorization and tls_config from "Alerts" in docs/monitoring.md.
-      annotations:
-        prometheus.io/scrape: "true"
-        prometheus.io/port: "24783"
-        prometheus.io/path: /metrics
     spec:
       # To deploy from outside Kubernetes, give the servers the addresses of their nodes:
       # hostNetwork: true
@@ -205,7 +198,7 @@ spec:
             defaultMode: 0440
             sources:
               - configMap: { name: ciruela }
-              - secret: { name: ciruela, optional: true }
+              - secret: { name: ciruela }
         - name: configs
           configMap: { name: ciruela-configs }
         - name: keys

@@ -27,7 +27,6 @@ export const LOG_EVENT_MEANINGS: Readonly<Record<LogEvent, string>> = {
   page_token_skipped: "See the problem `page tokens`.",
   certificate_kept: "A `tls-certificate` file is unusable, so the previous or generated certificate applies.",
   security_changed: "The security mode or the set of cluster keys has changed.",
-  closed_server_followed: "This new server switched to `closed` because the peer at `address` is closed.",
   keep_list_problem: "A [keep list](configuration.md#keep-lists) is unusable.",
   config_changed: "A reload applied a new configuration.",
   directory_added: "The server has started serving a new directory.",

@@ -6,7 +6,7 @@
 # In a private repository, environments need a paid plan. On GitHub Free, delete the line `environment: production` and make CIRUELA_KEY
 # a repository secret. The build job still does not receive it, but a workflow on any branch can then read it.
 # Variable CIRUELA_CLUSTER: the fingerprint of the cluster key (SHA256:...), or empty to use the one in ciruela.yaml. A fresh runner knows no
-# clusters, so without a fingerprint any host on the network path could impersonate the server and receive your files.
+# clusters, so it refuses a server with a cluster key unless it has the fingerprint.
 # Replace OWNER/REPOSITORY@TAG below with the repository and the tag of your Ciruela release. Its action.yml describes the inputs.
 # Variable CIRUELA_SHA256, optional: the executable's checksum from the release's SHA256SUMS. It pins the client, which receives the deploy key.
 # Variable SITE_URL, optional: a page that must respond after the deployment. If it does not, the job rolls back its own build and fails.

@@ -7,7 +7,7 @@
 # GitLab masks new variables by default, and cannot mask a value with spaces or line breaks. Store the key in Base64, which the client
 # decodes, with the type Variable rather than File: `base64 < id_ciruela | tr -d '\n'`
 # Variable CIRUELA_CLUSTER: the fingerprint of the cluster key (SHA256:...), or empty to use the one in ciruela.yaml. A fresh runner knows no
-# clusters, so without a fingerprint any host on the network path could impersonate the server and receive your files.
+# clusters, so it refuses a server with a cluster key unless it has the fingerprint.
 # Variable CIRUELA_URL: the URL of a release's single executable for the runner's architecture, ciruela-VERSION-linux-ARCH.
 # Variable CIRUELA_SHA256: its checksum from the release's SHA256SUMS. It is verified because the client has access to the deploy key.
 # Variable SITE_URL, optional: a page that must respond after the deployment. If it does not, the job rolls back its own build and fails.

@@ -120,8 +120,6 @@ export const INVARIANTS = {
   deceived:
     "a server with a cluster key trusts only authenticated datagrams sent since it started, and each only once",
   spoke_plainly: "nothing is sent unencrypted by a closed server, or to an authenticated peer",
-  cluster_opened:
-    "a new server queries its peers before it sends unencrypted traffic, and accepts nothing from a closed peer until it is closed itself",
   removed_key_opens: "a connection is closed when the key that authenticated it is removed or expires",
   keys_stale:
     "after the faults, a connected client trusts the cluster keys that a new client would learn, and uses no removed one",

@@ -92,7 +92,7 @@ export default defineCommand({
     [SYSEXIT.ok]:
       "the operation succeeded; with `--foreground`, the directory was unmounted and its changes were committed, or kept because of `--commit-only` or a shutdown",
     [SYSEXIT.data]:
-      "another deployment changed the same file, the commit would remove every file (see `--allow-empty`), a server sent invalid data, or the version is signed by a revoked key or not by a key in `--trusted-keys`",
+      "another deployment changed the same file, the commit would remove every file (see `--allow-empty`), a server sent invalid data, or the version is signed by a revoked or untrusted key",
     [SYSEXIT.noInput]: "no server has the path, or nothing is mounted at DIR",
     [SYSEXIT.local]:
       "DIR cannot be mounted on this machine (the message explains why), or the local disk or stdout cannot be written",

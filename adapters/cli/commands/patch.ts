@@ -115,7 +115,7 @@ export default defineCommand({
     ...DEFAULT_STATUSES,
     [SYSEXIT.ok]: "all changes were deployed (with `--dry-run`, printed)",
     [SYSEXIT.data]:
-      "a change cannot be applied or would publish a secret, a server sent invalid data, or the current version is signed by a revoked key or not by a key in `--trusted-keys`",
+      "a change cannot be applied or would publish a secret, a server sent invalid data, or the current version is signed by a revoked or untrusted key",
     [SYSEXIT.noInput]:
       "no server has the path, a file to change does not exist, or a local file cannot be read",
     [SYSEXIT.local]: "temporary files or stdout cannot be written, or a local file changed during the upload",

@@ -61,7 +61,7 @@ export default defineCommand({
       "enough servers have the previous version or a first rollout was halted (`stop`), or enough have the retried version (`retry`): `stop` follows the rules of `sync`, and `retry` does not wait for servers that are down once the voters have decided it; with `--dry-run`, the plan was printed",
     [EXIT.destination]: "the `--dir` path is invalid",
     [EXIT.upload]:
-      "there is nothing to stop or retry, no server has the version to deploy, that version is signed by a revoked key or not by a key in `--trusted-keys`, a server rejected the version, no server responded, or the deadline passed",
+      "there is nothing to stop or retry, no server has the version to deploy, that version is signed by a revoked or untrusted key, a server rejected the version, no server responded, or the deadline passed",
   },
   uploads: true,
   exits: EXIT_BY_ERROR,

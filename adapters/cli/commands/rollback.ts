@@ -64,7 +64,7 @@ export default defineCommand({
       "enough servers have the earlier version: as for `sync` or, without `--confirm` and once the voters have decided it, every running server if that is more than half; with `--from`, that many servers may already have had another version; with `--dry-run`, the differences were printed",
     [EXIT.destination]: "the `--dir` path is invalid",
     [EXIT.upload]:
-      "the rollback is ambiguous, `--from` names no known version, no server has the version to restore, that version is signed by a revoked key or not by a key in `--trusted-keys`, another version was deployed first, a server rejected the rollback, no server responded, or the deadline passed",
+      "the rollback is ambiguous, `--from` names no known version, no server has the version to restore, that version is signed by a revoked or untrusted key, another version was deployed first, a server rejected the rollback, no server responded, or the deadline passed",
   },
   uploads: true,
   exits: EXIT_BY_ERROR,

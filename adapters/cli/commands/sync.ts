@@ -112,7 +112,7 @@ export default defineCommand({
     [EXIT.destination]:
       "a destination is invalid, or a source is unreadable, changed during the upload or is empty (see `--allow-empty`)",
     [EXIT.upload]:
-      "an upload failed because a server rejected it, no server responded, the deadline passed, `--test` did not pass, or the version that --canary would revert to is signed by a revoked key or not by a key in `--trusted-keys`; other uploads in the same command may have succeeded",
+      "an upload failed because a server rejected it, no server responded, the deadline passed, `--test` did not pass, or the version that --canary would revert to is signed by a revoked or untrusted key; other uploads in the same command may have succeeded",
   },
   uploads: true,
   exits: EXIT_BY_ERROR,

@@ -94,8 +94,8 @@ export async function uploadMountChanges(
   if (record?.unproved !== undefined) {
     const trust = await loadTrustPolicy(command, command.path, keys);
     if (!trust.ok) return fail(trust.code, trust.detail);
-    const isRevocationHandled = command.oldImage === null;
-    const refusal = await checkMountedSigner(command, record, trust.value, reporter, isRevocationHandled);
+    const ifRevoked = command.oldImage === null ? "defer" : "warn";
+    const refusal = await checkMountedSigner(command, record, trust.value, reporter, ifRevoked);
     if (refusal !== null) return fail("not_signed", refusal);
   }
   const mounted = { directory, keptMessage, version, changes, draft, uploadLog, cacheBytes };

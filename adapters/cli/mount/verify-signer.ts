@@ -33,11 +33,11 @@ export async function checkMountedSigner(
   { path, image, signedMs: timestamp, unproved }: MountSignature & Pick<MountRecord, "path" | "image">,
   trust: TrustPolicy,
   reporter: Reporter,
-  isRevocationHandled = false,
+  ifRevoked: "warn" | "defer" = "warn",
 ): Promise<string | null> {
   if (unproved === undefined) return null;
   const scope = trustScopeOf(command, path);
   const signatures = unproved.map((each) => Buffer.from(each, "base64"));
   const signer = await lookUpSigner(scope, image, { timestamp, signatures }, trust);
-  return checkBaseSigner({ scope, image, signer, trust, isRevocationHandled }, reporter);
+  return checkBaseSigner({ scope, image, signer, trust, ifRevoked }, reporter);
 }

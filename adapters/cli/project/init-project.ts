@@ -34,7 +34,7 @@ import { addTarget, formatNewProject } from "./write-project-file.ts";
 import { type Framework, detectFramework, escapePattern } from "./detect-assets.ts";
 
 /** The command line of `ciruela init`. Local paths are as the user typed them, and `path` is the destination. */
-type InitCommand = Omit<
+export type InitCommand = Omit<
   Target,
   "on-ambiguity" | "source" | "destination" | "retain-for" | "block-size" | "environment" | "git" | "canary"
 > & {
@@ -124,11 +124,7 @@ function buildTarget(command: InitCommand, directory: string, file: string): Res
       "usage",
       `--identity ${quoted(identity)} is not a file: give the path of a private key`,
     );
-  const addresses = command.hosts.map((each) => {
-    const split = splitHostPort(each, port);
-    return normaliseAddress(split.host, split.port);
-  });
-  const cluster = findFingerprints(command.cluster, addresses);
+  const cluster = findGivenFingerprints(command);
   if (!cluster.ok) return cluster;
   const ownFiles = [file, ...(identity === null ? [] : [identity])].flatMap((each) => {
     const inner = pathWithin(resolve(command.source), resolve(each));
@@ -136,7 +132,7 @@ function buildTarget(command: InitCommand, directory: string, file: string): Res
   });
   return okResult({
     name: command.name,
-    hosts: port === DEFAULT_PORT ? command.hosts : addresses,
+    hosts: port === DEFAULT_PORT ? command.hosts : addressesOf(command),
     cluster: cluster.value,
     identity: identity === null ? null : portablePathOf(resolve(identity), directory),
     source: source || ".",
@@ -156,18 +152,23 @@ function buildTarget(command: InitCommand, directory: string, file: string): Res
 }
 
 /** Returns the fingerprints given by the user, or else those remembered for the first host that has any. */
-function findFingerprints(
-  option: string | null,
-  addresses: readonly string[],
-): Result<string | null, "usage"> {
+export function findGivenFingerprints(command: InitCommand): Result<string | null, "usage"> {
+  const option = command.cluster;
   const value = option ?? (process.env["CIRUELA_CLUSTER"] || null);
   if (value !== null) {
     const keys = loadFingerprints(option === null ? "CIRUELA_CLUSTER" : "--cluster", value);
     return keys.ok ? okResult([...new Set(keys.value)].join(" ")) : keys;
   }
   const known = readKnownClusters(knownClustersFile(process.env));
-  const remembered = addresses.map((address) => known.keysOf(address)?.join(" ") ?? "");
+  const remembered = addressesOf(command).map((address) => known.keysOf(address)?.join(" ") ?? "");
   return okResult(remembered.find((keys) => keys !== "") ?? null);
+}
+
+function addressesOf({ hosts, port }: InitCommand): readonly string[] {
+  return hosts.map((each) => {
+    const split = splitHostPort(each, port);
+    return normaliseAddress(split.host, split.port);
+  });
 }
 
 /** Writes a path so that it also works in another user's clone. */
@@ -196,6 +197,7 @@ function extend(
   const different = TARGET_KEYS.filter(
     (key) =>
       !["retain-for", "block-size", "environment", "git", "canary", "on-ambiguity"].includes(key) &&
+      (key !== "cluster" || target.cluster !== null) &&
       (key !== "retain" || given.retain.length > 0) &&
       (key !== "confirm" || given.confirm !== null || before.confirm !== "auto") &&
       !isDeepStrictEqual(before[key], target[key]),
@@ -239,7 +241,7 @@ function printSummary(
   const lines = [
     `  deploys   ${source} to ${destination}`,
     `  hosts     ${hosts.join(", ")}`,
-    `  cluster   ${cluster ?? "no fingerprint; if the cluster is closed, add one to the file"}`,
+    `  cluster   ${cluster ?? "no fingerprint, because no host responded with TLS; CI jobs need one for a cluster that has a key"}`,
     `  excludes  ${exclude.join(" ")}`,
     ...(retain.length === 0 ? [] : [`  retains   ${retain.join(" ")}${detected}`]),
     `Preview with \`ciruela sync${option} --dry-run\`, and deploy with \`ciruela sync${option}\`.`,

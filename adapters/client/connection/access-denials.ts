@@ -50,7 +50,7 @@ export async function annotateAccessDenials(
       return { ...unrelayed, holdings: [], versions: null, denial: diagnostics.authFailureAt(address) };
     }
     if (answered) return { ...server, denial: null };
-    if (isHidden("/status/"))
+    if (isHidden("/status/") || isHidden("/base-dirs/"))
       return { ...denied, isConfigured: path === null ? null : false, denial: "may_not_read" };
     const denial =
       relayedErrors?.get("/status/") === 401 ? "key_not_allowed" : diagnostics.authFailureAt(address);

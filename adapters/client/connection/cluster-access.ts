@@ -25,6 +25,7 @@ import {
 } from "../../net/tls/known-clusters.ts";
 import { parseProxyUrl, type Proxy } from "../../net/proxy/proxy-url.ts";
 import { openTunnel, resolveAtProxy, type Tunnel, TUNNEL_TIMEOUT_MS } from "../../net/proxy/tunnel.ts";
+import { isCiJob } from "../../process/platform.ts";
 import { quoted } from "../report/text-formatting.ts";
 import { type TlsNoticeMessage, formatTlsNotice } from "../report/notices/tls-notices.ts";
 import { createHostResolver } from "../../net/dns/host-lookup.ts";
@@ -160,6 +161,7 @@ export class ClusterAccess {
       known,
       signal,
       named: pinnedKeys.value,
+      trustsOnFirstUse: !isCiJob(environment),
       isNamedByProject: options.isClusterFromProject,
       tunnel: proxy === null ? undefined : (address) => this.#openTunnel(address, proxy),
       isOneCluster: options.isOneCluster,

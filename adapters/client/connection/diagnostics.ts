@@ -10,6 +10,7 @@ import { printable } from "../report/text-formatting.ts";
 
 const DENIAL_DESCRIPTIONS = {
   other_cluster: "has an unexpected cluster key",
+  unknown_cluster: "has a cluster key that this job does not know",
   no_tls: "does not use TLS",
   key_not_allowed: "accepts none of your keys",
   may_not_read: "none of your keys may read this path",

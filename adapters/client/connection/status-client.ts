@@ -3,7 +3,7 @@ import type { Effect } from "../../../kernel/boundary/effect.ts";
 import type { Event } from "../../../kernel/boundary/event.ts";
 import type { Address, OpId } from "../../../kernel/core/model/ids.ts";
 import { type JsonPage, parseJsonPage } from "../../../kernel/boundary/status/status-page-parser.ts";
-import { parseRelayResponse, printRelayRequest } from "../../../kernel/boundary/status/relay.ts";
+import { pageRouteOf } from "../../../kernel/client/survey/page-route.ts";
 import type { SurveyedServer } from "../../../kernel/client/survey/survey.ts";
 import type { PoolLease } from "../../runtime/pool-driver.ts";
 import type { ClusterAccess } from "./cluster-access.ts";
@@ -66,10 +66,12 @@ export function createStatusClient(access: ClusterAccess, options: PageOptions =
       return event?.kind === "resolved" ? event.addresses : [];
     },
     get,
-    async getFrom({ address, relayedBy, relayRoute }, page) {
-      if (relayedBy === undefined || relayRoute === undefined) return get(address, page);
-      const request = printRelayRequest({ ...relayRoute.target, pages: [page], isRetry: true });
-      return parseRelayResponse(await get(relayRoute.relay, request), 1)?.[0]?.page ?? null;
+    async getFrom(server, page) {
+      const {
+        request: { address, target },
+        unwrap,
+      } = pageRouteOf(server, page);
+      return unwrap(await get(address, target));
     },
   };
 }

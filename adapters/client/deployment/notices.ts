@@ -1,4 +1,5 @@
 /** Prints the notices of a deployment (`kernel/client/deployment/outcome.ts`). */
+import type { UntrustedSigner } from "../../../kernel/client/deployment/outcome.ts";
 import type { Finding } from "../../../kernel/client/deployment/guards.ts";
 import type { SignedImage } from "../../../kernel/client/deployment/history.ts";
 import type {
@@ -30,7 +31,11 @@ import type { ClientErrorCode } from "../report/reason-codes.ts";
 import { displayId, type Reporter, type Warning, printWarning } from "../report/reporter.ts";
 import { printable, quoted, shortId, shellQuote, textOfPath } from "../report/text-formatting.ts";
 import { describeVersion } from "../report/version-label.ts";
-import { checkBaseSigner } from "../trust/check-base-signer.ts";
+import {
+  type BaseSignerCheck,
+  formatSignerRefusal,
+  warnAboutRevokedSigner,
+} from "../trust/check-base-signer.ts";
 import { describeSigner } from "../trust/identify-signer.ts";
 import { trustScopeOf } from "../trust/trusted-keys.ts";
 import type { PlaceContext } from "./command.ts";
@@ -76,8 +81,8 @@ export function printNotice(
       return printReplacementNotice(context, notice);
     case "observed":
       return noteRelayedResponses(notice.servers, reporter);
-    case "untrusted":
-      return void reportSigner(context, notice.version, notice.isFallback);
+    case "revoked_named":
+      return warnAboutRevokedSigner(signerCheckOf(context, notice.version), reporter, notice.isFallback);
     case "rollout":
       return announceRollout(context, notice.rollout, notice.view);
     case "promoting": {
@@ -235,17 +240,12 @@ export function describeFinding(
   }
 }
 
-/** Warns about an untrusted signer, or returns the error if `--trusted-keys` excludes it. */
-export function reportSigner(
-  { settings, trust, reporter }: PlaceContext,
-  signer: SignedImage,
-  isFallback = false,
-): string | null {
-  const scope = trustScopeOf(settings, settings.path);
-  return checkBaseSigner(
-    { scope, image: signer.image, signer, trust, ...(isFallback && { isRollbackTarget: true }) },
-    reporter,
-  );
+export function describeUntrusted(context: PlaceContext, { version, acceptance }: UntrustedSigner): string {
+  return formatSignerRefusal(signerCheckOf(context, version), acceptance, context.reporter);
+}
+
+function signerCheckOf({ settings, trust }: PlaceContext, signer: SignedImage): BaseSignerCheck {
+  return { scope: trustScopeOf(settings, settings.path), image: signer.image, signer, trust };
 }
 
 /** The plain format names the commits and messages of a plan's versions in lines of their own. */

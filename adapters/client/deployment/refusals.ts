@@ -27,7 +27,7 @@ import { printable, shellQuote, shortId, quoted } from "../report/text-formattin
 import { formatRevokedRefusal } from "../trust/check-base-signer.ts";
 import type { PlaceContext } from "./command.ts";
 import { describeHolders, HALT_REMEDY } from "./halt-messages.ts";
-import { reportSigner, describeFinding, SKIP_CAUSES } from "./notices.ts";
+import { describeUntrusted, describeFinding, SKIP_CAUSES } from "./notices.ts";
 import { describeChange, nameOf } from "./rollback-messages.ts";
 import { describeCanarySetting, explainUnmatchedName } from "./rollout-messages.ts";
 import { COPY_LINKS_ADVICE, EMPTINESS_PHRASES } from "./empty-messages.ts";
@@ -58,7 +58,7 @@ export async function describeRefusal(context: PlaceContext, refusal: Deployment
     case "guard":
       return describeGuard(context, refusal.finding);
     case "untrusted":
-      return errorResult("not_signed", reportSigner(context, refusal.version) ?? "");
+      return errorResult("not_signed", describeUntrusted(context, refusal));
     case "unsigned":
       return fail(
         "not_signed",

@@ -34,7 +34,7 @@ import { runUpdateRoutine, type StepPerformers, locally } from "../update/run-ro
 import { runUpload } from "../upload/run-upload.ts";
 import type { PlaceContext, DeploymentCommand } from "./command.ts";
 import { inheritRecord } from "./deployment-record.ts";
-import { printNotice, reportSigner } from "./notices.ts";
+import { printNotice, describeUntrusted } from "./notices.ts";
 import { describeFileLoss } from "./refusals.ts";
 import { type StepReporter, createStepReporter } from "./retain-reports.ts";
 import { SupersededReports } from "./superseded-reports.ts";
@@ -291,7 +291,7 @@ function reportSteps(
   const { ended, build } = notice;
   const { reporter, where, steps, replace, settings } = context;
   if (ended.kind === "untrusted")
-    return reporter.error("not_signed", reportSigner(context, ended.version) ?? "", where);
+    return reporter.error("not_signed", describeUntrusted(context, ended), where);
   if (ended.kind !== "uploaded")
     return reporter.error(
       ...(reporter.terminal === undefined

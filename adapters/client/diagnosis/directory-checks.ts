@@ -3,7 +3,16 @@ import { parseLegacyHookError } from "../../../kernel/boundary/status/legacy-pro
 import { quoteShellArgument } from "../../../kernel/core/base/shell-quote.ts";
 import { printable } from "../report/text-formatting.ts";
 import { type ClusterFacts, type ExaminedServer, directoriesOf } from "./cluster-facts.ts";
-import { type CheckResult, failure, groupsOf, listOf, namesOf, skipped, subjectOf } from "./findings.ts";
+import {
+  type CheckResult,
+  failure,
+  groupsOf,
+  listOf,
+  namesOf,
+  skipped,
+  subjectOf,
+  warning,
+} from "./findings.ts";
 
 /** A base directory on one server. `root` is its path on the server's disk, and `code` is a disk code. */
 export type UnwritableDirectory = { readonly key: string; readonly root: string; readonly code: string };
@@ -81,5 +90,14 @@ export function checkHooks({ up, path }: ClusterFacts): CheckResult {
       option === "after" ? "hook" : option === "check" ? "check_failed" : undefined,
     );
   });
+  const exposed = up.filter((server) => directoriesOf(server, path).some((each) => each.hooks_in_version));
+  if (exposed.length > 0)
+    findings.push(
+      warning(
+        exposed,
+        `${subjectOf(exposed, "runs", "run")} hooks inside the deployed files, so a deploy key may be able to run code as the server's user`,
+        "remove `hook-directory: none` from server.yaml, and name the deployed files as {}/NAME",
+      ),
+    );
   return { findings, summary: "no hook is missing or not executable" };
 }

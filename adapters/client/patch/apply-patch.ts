@@ -191,7 +191,9 @@ async function prepareAttempt(run: PatchRun, base: BaseVersion): Promise<Prepare
     const message = `${path}: ${source.describeEdit(edit)}: ${code}: ${formatReasonText(CHANGE_REASONS[code])}`;
     return exit({ kind: "inapplicable", code, message, edit });
   }
-  const refusal = await checkSignerOfRead(trustScopeOf(settings, path), base, run.trust, reporter);
+  const refusal = await checkSignerOfRead(trustScopeOf(settings, path), base, run.trust, reporter, {
+    ifRevoked: settings.oldImage ? "warn" : undefined,
+  });
   if (refusal !== null) return exit({ kind: "failed", code: "not_signed", message: refusal });
   removeStagingDirectory(run);
   const temporary = createTemporaryDirectory("ciruela-patch-");

@@ -287,8 +287,8 @@ export const READ_REASONS: Readonly<Record<ReadErrorCode, ReasonText>> = {
     "check their /status/ endpoints",
   ],
   not_signed: [
-    "the version is not signed by a key in `--trusted-keys`",
-    "check that the file lists every key that deploys to this path",
+    "the version is not signed by a key in `--trusted-keys` or, without that option, by one that most servers accept",
+    "list every key that deploys to this path with `--trusted-keys`",
   ],
   no_such_file: ["the file does not exist in this version", "list the files with `ciruela ls`"],
   is_a_directory: ["the path is a directory", "specify a file"],
@@ -392,6 +392,10 @@ export const COMMAND_REASONS = {
     "`edit`, `put-file`: the file cannot be read from the servers",
     "see the message for the cause",
     "by `message`",
+  ],
+  unknown_cluster: [
+    "`CI` is set, and the server's cluster key is neither pinned nor in known_clusters",
+    "verify the fingerprint in the message, and pin it with `cluster` in ciruela.yaml or `CIRUELA_CLUSTER`",
   ],
   other_cluster_key: [
     "the server's cluster key does not match `--cluster` or known_clusters",

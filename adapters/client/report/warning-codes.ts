@@ -49,8 +49,8 @@ export const WARNING_REASONS = {
     "pin the fingerprint in the message instead",
   ],
   untrusted_signer: [
-    "the command is signing files from a version that is not signed by a key you trust",
-    "if you know the key, add the line in the message to `trusted_keys`; use `--trusted-keys` to make this an error",
+    "the command is signing the files of a revoked key, because you have named their version",
+    "if the key was stolen, deploy a trusted copy instead",
   ],
   revoked_live: [
     "`status` found a live version that was signed by a revoked key, and may be forged",

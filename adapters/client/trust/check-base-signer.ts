@@ -2,25 +2,27 @@
  * Checks who signed an existing version before the user signs on top of it.
  *
  * A signature covers every file of a version, including files that the user has never seen, so a command must not
- * blindly sign content that it got from a server. If the existing signer is not trusted, the command fails with
- * `--trusted-keys`, `ciruela edit` prompts on a terminal, and anything else prints a warning. A revoked key is refused
- * before this check (`kernel/client/update/change-guards.ts`), unless the user has named the version.
+ * blindly sign content that it got from a server. The signer must be one that the user trusts, or that the cluster
+ * accepts (`kernel/client/update/signer-acceptance.ts`). Otherwise the command fails, or `ciruela edit` prompts.
  */
-import { existsSync } from "node:fs";
-import { dirname } from "node:path";
-import { isCiJob } from "../../process/platform.ts";
 import type { VersionSigner } from "../../../kernel/client/deployment/history.ts";
 import type { ReadResult } from "../../../kernel/client/read/reader.ts";
 import type { ListedVersion } from "../../../kernel/client/survey/survey.ts";
+import {
+  pollSignerAcceptance,
+  type SignerAcceptance,
+} from "../../../kernel/client/update/signer-acceptance.ts";
 import { type ImageId, keyOf } from "../../../kernel/core/model/ids.ts";
-import { printFingerprint, printPublicKey } from "../../crypto/ssh-keys/public-keys.ts";
-import { addTrustedKey, trustedKeysFile, formatTrustedLine } from "./trusted-keys-file.ts";
+import { printPublicKey } from "../../crypto/ssh-keys/public-keys.ts";
+import { addTrustedKey, trustedKeysFile } from "./trusted-keys-file.ts";
 import { jsonObject } from "../report/json-schema.ts";
-import { READ_REASONS, formatReasonText } from "../report/reason-codes.ts";
 import { printable, quoted, shortId } from "../report/text-formatting.ts";
+import { pluralise } from "../../plural.ts";
 import type { Reporter } from "../report/reporter.ts";
 import type { Prompt } from "../settings.ts";
-import { COMMENT_LENGTH_MAX, identifySigner, lookUpSigner, describeSigner } from "./identify-signer.ts";
+import { surveyPerformers } from "../update/cluster-tasks.ts";
+import { runUpdateRoutine } from "../update/run-routine.ts";
+import { identifySigner, lookUpSigner, describeSigner } from "./identify-signer.ts";
 import { NO_TRUST, type TrustPolicy, type SignerLookup, warnAboutTrustedKeysFile } from "./trusted-keys.ts";
 
 export type BaseSignerCheck = {
@@ -28,42 +30,78 @@ export type BaseSignerCheck = {
   readonly image: ImageId;
   readonly signer: VersionSigner;
   readonly trust: TrustPolicy;
-  /** Set if the version is being signed as the pre-signed rollback target of a canary rollout. */
-  readonly isRollbackTarget?: true;
-  /** True if another step refuses or warns about a revoked key, so that a warning would only repeat it. */
-  readonly isRevocationHandled?: boolean;
+  /**
+   * What a revoked signer causes, instead of a refusal: a warning if the user has named the version, or nothing if the
+   * guard `revoked` has yet to run.
+   */
+  readonly ifRevoked?: "warn" | "defer" | undefined;
+  /** Lets the user trust a signer that the cluster does not accept. */
+  readonly prompt?: Prompt | undefined;
 };
 
-/**
- * Returns an error message if `--trusted-keys` excludes the version's signer. Otherwise returns null, after warning if
- * the signer is untrusted.
- */
-export function checkBaseSigner(base: BaseSignerCheck, reporter: Reporter): string | null {
-  const { scope, image, signer, trust } = base;
+/** Returns an error message, or null if the command may sign the version's files. */
+export async function checkBaseSigner(base: BaseSignerCheck, reporter: Reporter): Promise<string | null> {
+  const { scope, signer, trust, ifRevoked, prompt } = base;
   if (signer.trust === "trusted") return null;
-  const { path } = scope;
-  warnAboutTrustedKeysFile(trust, reporter);
-  if (trust.mustBeSigned)
-    return `${printable(path)}: not_signed: ${formatReasonText(READ_REASONS.not_signed)} (${describeSigner(image, signer)})`;
-  if (signer.isRevoked && base.isRevocationHandled === true) return null;
-  const key = signer.key === null ? null : printPublicKey(signer.key);
-  // A rollout with `retain` signs one version's files both as its base and as its fallback.
-  if (!isFirstMention(reporter, `${path} ${image}`)) return null;
-  const advice = isFirstMention(reporter, `${path} ${key}`) ? `. ${formatTrustAdvice(base)}` : "";
-  const message = `warning: ${summariseUntrustedSigner(base)}${advice}`;
-  const fields = { path, image, key, key_comment: signer.comment };
-  reporter.note(message, jsonObject("warning", { reason: "untrusted_signer", message, ...fields }));
-  return null;
+  if (trust.mustBeSigned) return formatSignerRefusal(base, null, reporter);
+  if (signer.isRevoked && ifRevoked !== undefined) {
+    if (ifRevoked === "warn") warnAboutRevokedSigner(base, reporter);
+    return null;
+  }
+  const poll = pollSignerAcceptance(scope.path, signer.signers, scope.entryPoints);
+  const acceptance = await runUpdateRoutine(poll, surveyPerformers(scope));
+  if (acceptance.isAccepted) return null;
+  if (prompt !== undefined && (await promptToTrustSigner(base, acceptance, reporter, prompt))) return null;
+  return formatSignerRefusal(base, acceptance, reporter);
 }
 
-/** The versions and keys about which each command has warned. */
+/** @param acceptance null with `--trusted-keys` */
+export function formatSignerRefusal(
+  { scope, image, signer, trust }: BaseSignerCheck,
+  acceptance: SignerAcceptance | null,
+  reporter: Reporter,
+): string {
+  warnAboutTrustedKeysFile(trust, reporter);
+  const prefix = `${printable(scope.path)}: not_signed:`;
+  if (acceptance === null)
+    return `${prefix} the version is not signed by a key in \`--trusted-keys\`: check that the file lists every key that deploys to this path (${describeSigner(image, signer)})`;
+  const replacement =
+    "deploy a trusted copy with `ciruela sync`, and with --drop-retained if it retains assets";
+  const remedy = signer.isRevoked
+    ? `${replacement}; if the key was rotated and not stolen, add it to retired-keys/ on the servers instead`
+    : "if you trust the signer, put its public key and yours in a file, and add --trusted-keys FILE";
+  return `${prefix} ${describeSigner(image, signer)}; ${describeAcceptance(signer, acceptance)}. Nothing was changed, because your signature would cover its files: ${remedy}`;
+}
+
+function describeAcceptance(
+  { key }: VersionSigner,
+  { accepting, rejecting, silent }: SignerAcceptance,
+): string {
+  if (accepting + rejecting === 0) return "no server reports which keys it accepts";
+  if (key === null) return "the other servers therefore cannot vouch for it";
+  const absence = silent === 0 ? "" : `, and ${silent} did not respond`;
+  return `that key is accepted by ${accepting} of ${pluralise(accepting + rejecting + silent, "server")}${absence}`;
+}
+
+/** The versions about which each command has warned. */
 const mentioned = new WeakMap<Reporter, Set<string>>();
 
-function isFirstMention(reporter: Reporter, subject: string): boolean {
+/** @param isFallback true if the version is being signed as the rollback target of a canary rollout */
+export function warnAboutRevokedSigner(
+  { scope: { path }, image, signer }: BaseSignerCheck,
+  reporter: Reporter,
+  isFallback = false,
+): void {
+  // A rollout with `retain` signs one version's files both as its base and as its fallback.
   const known = mentioned.get(reporter) ?? new Set();
-  if (known.has(subject)) return false;
-  mentioned.set(reporter, known.add(subject));
-  return true;
+  if (known.has(`${path} ${image}`)) return;
+  mentioned.set(reporter, known.add(`${path} ${image}`));
+  const consequence = isFallback
+    ? "you are signing it as the rollback target of this rollout"
+    : "your signature will also cover its files";
+  const message = `warning: ${printable(path)}: ${describeSigner(image, signer)}; ${consequence}. If the key was stolen, these files may be forged`;
+  const fields = { path, image, key: signer.key && printPublicKey(signer.key), key_comment: signer.comment };
+  reporter.note(message, jsonObject("warning", { reason: "untrusted_signer", message, ...fields }));
 }
 
 /**
@@ -75,10 +113,10 @@ export async function checkSignerOfRead(
   { index: { image }, provenance }: Extract<ReadResult, { ok: true }>,
   trust: TrustPolicy,
   reporter: Reporter,
-  isRevocationHandled = false,
+  options: Pick<BaseSignerCheck, "ifRevoked" | "prompt">,
 ): Promise<string | null> {
   return checkBaseSigner(
-    { scope, image, trust, isRevocationHandled, signer: await lookUpSigner(scope, image, provenance, trust) },
+    { scope, image, trust, ...options, signer: await lookUpSigner(scope, image, provenance, trust) },
     reporter,
   );
 }
@@ -87,19 +125,17 @@ export async function checkSignerOfRead(
  * Asks the user whether to trust the version's signer. If the user agrees and the key is known, adds it to
  * `trusted_keys`.
  */
-export async function promptToTrustSigner(
-  base: BaseSignerCheck,
+async function promptToTrustSigner(
+  { scope, image, signer, trust }: BaseSignerCheck,
+  acceptance: SignerAcceptance,
   reporter: Reporter,
   prompt: Prompt,
 ): Promise<boolean> {
-  const { scope, signer, trust } = base;
-  if (signer.trust === "trusted") return true;
   warnAboutTrustedKeysFile(trust, reporter);
-  reporter.note(`${describeUntrustedSigner(base)}.`);
-  if (signer.key === null || signer.isRevoked) {
-    reporter.note(formatTrustAdvice(base));
-    return prompt("Continue anyway?");
-  }
+  reporter.note(
+    `${printable(scope.path)}: ${describeSigner(image, signer)}; ${describeAcceptance(signer, acceptance)}. Your signature will also cover its files.`,
+  );
+  if (signer.key === null || signer.isRevoked) return prompt("Continue anyway?");
   reporter.note("The key's owner can print its fingerprint with `ssh-keygen -lf KEY.pub`.");
   const where = `all of ${printable(`/${keyOf(scope.path)}`)} at ${scope.entryPoints.join(", ")}`;
   if (!(await prompt(`Trust this key permanently for ${where}?`))) return false;
@@ -139,35 +175,4 @@ export async function describeRefusedBase(
     return { code: "revoked_signer", message: formatRevokedRefusal(path, base.image, signer, remedy) };
   const message = `${printable(path)}: unverified_base: ${shortId(base.image)} has not passed its canary rollout. Nothing was changed, because its files would go to every server: ${remedy}`;
   return { code: "unverified_base", message };
-}
-
-function describeUntrustedSigner(base: BaseSignerCheck): string {
-  const consequence =
-    base.isRollbackTarget === true
-      ? "you are signing it as the rollback target of this rollout"
-      : "your signature will also cover its files";
-  return `${printable(base.scope.path)}: ${describeSigner(base.image, base.signer)}; ${consequence}`;
-}
-
-/** The common warning, which recurs until the user trusts the key. Its advice has the whole key. */
-function summariseUntrustedSigner(base: BaseSignerCheck): string {
-  const { key, comment, trust, isRevoked } = base.signer;
-  if (key === null || comment === null || isRevoked || trust === "expired" || base.isRollbackTarget)
-    return describeUntrustedSigner(base);
-  const name = quoted(comment.slice(0, COMMENT_LENGTH_MAX));
-  return `${printable(base.scope.path)}: signing the files of ${shortId(base.image)} from the untrusted key ${name} (${printFingerprint(key)})`;
-}
-
-function formatTrustAdvice({ scope, signer: { key, trust, isRevoked } }: BaseSignerCheck): string {
-  if (isRevoked) return "If the key was stolen, these files may be forged";
-  // A fresh runner would lose the line in its home directory.
-  if (isCiJob(process.env) && trust !== "expired")
-    return "In CI, commit the team's public keys, and add --trusted-keys FILE";
-  const found = trustedKeysFile(process.env);
-  if (found === null) return "Use --trusted-keys to list the keys that deploy to this path";
-  const file = `${quoted(found)}${existsSync(dirname(found)) ? "" : " (create its directory first)"}`;
-  if (trust === "expired") return `If the key is still in use, update its expiry-time in ${file}`;
-  if (key === null)
-    return `Add the keys that deploy to this path to ${file}, or list them with --trusted-keys`;
-  return `If you know it, add to ${file}: ${formatTrustedLine(scope, key)}`;
 }

@@ -30,7 +30,7 @@ export type VersionSignatures = Pick<IndexProvenance, "timestamp" | "signatures"
 
 /** Maximum number of the user's hosts to query for the signing key. */
 const QUERIED_HOSTS_MAX = 3;
-export const COMMENT_LENGTH_MAX = 100;
+const COMMENT_LENGTH_MAX = 100;
 
 /**
  * Identifies the signer of a listed version. A server could report any key, so the key is accepted only if it verifies

@@ -164,7 +164,7 @@ function matches(pattern: string, name: string): boolean {
 /**
  * Formats a line that trusts a key for a whole base directory such as `/site`, which is also how servers grant keys.
  */
-export function formatTrustedLine(scope: TrustScope, key: PublicKey): string {
+function formatTrustedLine(scope: TrustScope, key: PublicKey): string {
   const hosts = hostsOf(scope).map((host) => printHost(host, scope.port));
   return `${hosts.join(",")} /${keyOf(scope.path)} ${printPublicKey(key)}`;
 }

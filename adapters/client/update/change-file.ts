@@ -25,10 +25,9 @@ import { type ByteString, textOfByteString } from "../../../kernel/core/base/tex
 import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
 import { errnoOf } from "../../process/io/os-error.ts";
 import { removeQuietly } from "../../disk/remove-directory.ts";
-import { promptToTrustSigner, checkBaseSigner } from "../trust/check-base-signer.ts";
+import { checkSignerOfRead } from "../trust/check-base-signer.ts";
 import { jsonObject } from "../report/json-schema.ts";
 import { formatNewerVersionConflict } from "../report/notices/version-provenance.ts";
-import { lookUpSigner } from "../trust/identify-signer.ts";
 import {
   isWriteError,
   runWithCleanup,
@@ -299,20 +298,15 @@ function sizeOfRegularFile(path: string): number {
 /** Checks the signer of the base version, prompting if possible. Returns null if the change may proceed. */
 async function checkSigner(
   { command, prompt, reporter }: FileChangeContext,
-  { index, provenance }: BaseVersion,
+  base: BaseVersion,
   trust: TrustPolicy,
 ): Promise<FileChangeResult | null> {
-  if (provenance.signers.length > 0) return null;
-  const scope = trustScopeOf(command, command.path);
-  const { image } = index;
-  const base = { scope, image, trust, signer: await lookUpSigner(scope, image, provenance, trust) };
-  if (prompt !== undefined && !trust.mustBeSigned) {
-    const message = "you do not trust the signer of the current version: nothing was changed";
-    return (await promptToTrustSigner(base, reporter, prompt))
-      ? null
-      : { kind: "failed", code: "source", message };
-  }
-  const message = checkBaseSigner(base, reporter);
+  if (base.provenance.signers.length > 0) return null;
+  const ifRevoked = command.oldImage ? "warn" : undefined;
+  const message = await checkSignerOfRead(trustScopeOf(command, command.path), base, trust, reporter, {
+    ifRevoked,
+    prompt,
+  });
   return message === null ? null : { kind: "failed", code: "not_signed", message };
 }
 

@@ -39,6 +39,20 @@ export async function withMergedClusters<Command extends Pick<UploadSettings, "c
   return { ...command, clusters: await runUpdateRoutine(mergeClusters(clusters), statusPerformers(access)) };
 }
 
+export function surveyPerformers({
+  path,
+  access,
+}: {
+  readonly path: VPath;
+  readonly access: ClusterAccess;
+}): StepPerformers {
+  return {
+    ...statusPerformers(access),
+    survey: (from) =>
+      surveyCluster(path, { ...from, access, deadlineMs: access.withTunnelTime(from.deadlineMs) }),
+  };
+}
+
 /** Returns the performers of all tasks that change nothing. */
 export function queryPerformers(
   { path, access, features }: Pick<UploadSettings, "access" | "features"> & { readonly path: VPath },
@@ -46,7 +60,7 @@ export function queryPerformers(
   namedHosts: readonly string[],
 ): StepPerformers {
   return {
-    ...statusPerformers(access),
+    ...surveyPerformers({ path, access }),
     read: ({ wanted, acceptsAnySigner, ...from }) =>
       readImage(
         path,
@@ -54,8 +68,6 @@ export function queryPerformers(
         { ...from, access, features, keepsIndex: true, namedHosts },
         acceptsAnySigner ? NO_TRUST : trust(),
       ),
-    survey: (from) =>
-      surveyCluster(path, { ...from, access, deadlineMs: access.withTunnelTime(from.deadlineMs) }),
   };
 }
 

@@ -9,8 +9,6 @@ import type { NamedToken } from "./page-token.ts";
 
 export type ServerCredentials = {
   readonly mode: SecurityMode;
-  /** Set while a new server waits to adopt the security mode of its peers. See `Security`. */
-  readonly follows?: true;
   /**
    * The cluster keys. The server accepts all of them and sends with the first. The list is empty only in `open` mode.
    */

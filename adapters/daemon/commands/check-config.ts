@@ -9,6 +9,9 @@ import { basename, join } from "node:path";
 import {
   type DirectoryConfig,
   type KeyRing,
+  restrictsReads,
+  runsHooksInVersion,
+  VERSION_DIRECTORY,
   type ServerSettings,
   settingsOf,
 } from "../../../kernel/boundary/config.ts";
@@ -81,11 +84,11 @@ export function checkConfig(
   return { lines: lines.map(escapeForTerminal), problems: all };
 }
 
-function describeSecurity({ mode, follows, keys, certificate }: ServerCredentials): readonly string[] {
+function describeSecurity({ mode, keys, certificate }: ServerCredentials): readonly string[] {
   const [first, ...others] = keys.map(({ id }) => id);
   return [
     `mode ${mode}`,
-    ...(follows === true ? ["new server: it switches to closed mode if a listed server is closed"] : []),
+    ...(mode === "closed" ? [] : ["anyone who can connect can read the deployed files"]),
     ...(first === undefined ? [] : [`cluster key ${first}`]),
     ...others.map((id) => `cluster key ${id}, also accepted`),
     ...(certificate === null ? [] : [`certificate ${describeCertificate(certificate.chain)}`]),
@@ -115,7 +118,6 @@ function isMissingPeersFile(path: string, { file, what }: ConfigProblem): boolea
 }
 
 function describeDirectory(directory: DirectoryConfig, settings: ServerSettings): readonly string[] {
-  const { enforceDownloadKeys } = settings;
   const { key, root, appendOnly, numLevels, uploadKeys, autoClean, keepListFile } = directory;
   const names = "/NAME".repeat(numLevels);
   const change = appendOnly ? "append-only" : "replaceable";
@@ -124,7 +126,7 @@ function describeDirectory(directory: DirectoryConfig, settings: ServerSettings)
   const list = keepListFile === null ? "" : `, plus those listed in ${keepListFile}`;
   return [
     `/${key}: paths /${key}${names} are stored in ${root}, ${change}, deploy keys in ${keyFiles}`,
-    ...(enforceDownloadKeys.includes(key)
+    ...(restrictsReads(settings, directory)
       ? [`/${key}: in a closed cluster, readable only by ${describeReaders(directory)}`]
       : []),
     ...describeHooksAndHistory(key, settings),
@@ -146,7 +148,8 @@ function describeHooksAndHistory(key: string, settings: ServerSettings): readonl
     if (own[event] === null) return [];
     const { command, units = [], timeoutMs, directory } = own[event];
     const { when } = hookEventLabels(event);
-    const where = directory === undefined ? "" : ` in ${directory}`;
+    const place = directory === VERSION_DIRECTORY ? "the deployed files" : directory;
+    const where = ` in ${place ?? "an empty directory"}`;
     const steps = [
       ...units.map(({ verb, unit }) => `systemd ${verb}s ${unit}`),
       ...(command.length === 0 ? [] : [`\`${command.join(" ")}\` runs${where}`]),
@@ -155,9 +158,7 @@ function describeHooksAndHistory(key: string, settings: ServerSettings): readonl
   };
   return [
     ...HOOK_EVENTS.flatMap(describeHook),
-    ...(HOOK_EVENTS.some(
-      (event) => own[event] !== null && own[event].command.length > 0 && own[event].directory === undefined,
-    )
+    ...(runsHooksInVersion(own)
       ? [
           `/${key}: hooks run inside the deployed files: if a hook loads code from there, anyone who can deploy gains the server's privileges (see hook-directory)`,
         ]

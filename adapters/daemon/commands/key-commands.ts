@@ -160,10 +160,10 @@ that has it can join the cluster.
 1. Copy the file to every server as cluster.key in the configuration directory,
    readable only by the server's user:
      install -o ciruela -g ciruela -m 0600 FILE /etc/ciruela/cluster.key
-   A running server loads it within 5 seconds. It then uses TLS, but still
-   accepts unencrypted traffic.
-2. When security.next_step at /status/ tells you to, set \`mode: closed\` in
-   server.yaml on every server and reload it. All traffic is then encrypted.
+   A server with this file is closed: it accepts only encrypted traffic.
+2. If server.yaml sets \`mode: open\`, change it to \`mode: mixed\` on every
+   server and reload it. When security.next_step at /status/ tells you to, do
+   the same with \`mode: closed\`.
 `;
 
 const ROTATION_INSTRUCTIONS = `

@@ -3,6 +3,7 @@ import { isAbsolute, resolve } from "node:path";
 import { isMap, isScalar, type Node } from "yaml";
 import {
   DEFAULT_SETTLE_MS,
+  VERSION_DIRECTORY,
   type DirectorySettings,
   type Hook,
   type ServerSettings,
@@ -175,7 +176,13 @@ function readRawSettings<Other extends string>(
   };
   const directory = textAt("hook-directory")?.text ?? null;
   if (directory !== "none")
-    warnIfMeantToDisable(values, "hook-directory", "directory", warn, "to disable it, set it to none");
+    warnIfMeantToDisable(
+      values,
+      "hook-directory",
+      "directory",
+      warn,
+      "remove the line for an empty directory, or set it to none for that of the version",
+    );
   return {
     commands: byHookEvent(commandAt),
     units: readUnitActions(values, report, inherited.units),
@@ -185,7 +192,7 @@ function readRawSettings<Other extends string>(
       directory === null
         ? inherited.directory
         : directory === "none"
-          ? null
+          ? VERSION_DIRECTORY
           : resolve(baseDirectory, directory),
     keepVersions: number("keep-versions", parseCount) ?? inherited.keepVersions,
     mtimeStepMs: number("mtime-step", parseMtimeStep) ?? inherited.mtimeStepMs,

@@ -219,22 +219,21 @@ function downloadKeyWarnings(
     what: `${option} lists ${quoteForMessage(key)}, which is not a base directory on this server`,
     remedy: "use the name of a file in configs/ without the .yaml extension",
   });
-  const unknownKeys = [...perDirectory.keys()].filter(
-    (key) => !invalidKeys.has(key) && !directories.some((each) => each.key === key),
-  );
-  const unknown = unknownKeys.map((key) => noDirectory("directories", key));
-  const missingKeys = enforceDownloadKeys.flatMap((key): readonly ConfigProblem[] => {
-    const directory = directories.find((each) => each.key === key);
-    if (invalidKeys.has(key)) return [];
-    if (directory === undefined) return [noDirectory("enforce-download-keys", key)];
-    return (directory.downloadKeys ?? [])
+  const isUnknown = (key: string): boolean =>
+    !invalidKeys.has(key) && !directories.some((each) => each.key === key);
+  const unknown = [
+    ...[...perDirectory.keys()].filter(isUnknown).map((key) => noDirectory("directories", key)),
+    ...enforceDownloadKeys.filter(isUnknown).map((key) => noDirectory("enforce-download-keys", key)),
+  ];
+  const missingKeys = directories.flatMap(({ key, downloadKeys = [] }) =>
+    downloadKeys
       .filter((name) => !hasKeyFile(keys, name))
       .map((name) => ({
         ...locateOption(locators, join(path, "configs", `${key}.yaml`), ["download-keys", name]),
         what: `key ${quoteForMessage(name)} in download-keys not found`,
         remedy: missingKeyRemedy(path, name),
-      }));
-  });
+      })),
+  );
   return [...unknown, ...missingKeys];
 }
 

@@ -2,7 +2,7 @@
 import { dirname } from "node:path";
 import { domainToASCII } from "node:url";
 import { DEFAULT_SETTINGS, type ServerSettings } from "../../../kernel/boundary/config.ts";
-import type { SecurityMode } from "../../../kernel/boundary/security-mode.ts";
+import { SECURITY_MODES, type SecurityMode } from "../../../kernel/boundary/security-mode.ts";
 import { isZone } from "../../../kernel/core/model/zone.ts";
 import {
   warnIfMeantToDisable,
@@ -36,11 +36,8 @@ const OPTION_SPELLINGS = optionSpellings(SERVER_OPTIONS);
 
 /** The TLS and HTTP settings of `server.yaml`. The cluster key is in a file of its own. */
 export type SecurityOptions = {
-  /**
-   * The configured security mode. If null, the mode depends on whether there is a cluster key and on the server's
-   * previous mode.
-   */
-  readonly mode: ConfiguredMode | null;
+  /** The configured security mode. If null, a cluster key means `closed`. */
+  readonly mode: SecurityMode | null;
   readonly certificate: CertificateFiles | null;
   /** Extra host names, such as proxies and aliases, under which the status pages may be requested. */
   readonly pageNames: readonly string[];
@@ -54,7 +51,6 @@ export type CertificateFiles = {
   readonly key: string;
   readonly authority: string | null;
 };
-export type ConfiguredMode = Exclude<SecurityMode, "open">;
 export const DEFAULT_SECURITY_OPTIONS: SecurityOptions = { mode: null, certificate: null, pageNames: [] };
 
 export type ParsedServerFile =
@@ -114,16 +110,9 @@ function readSecurityOptions(
 ): SecurityOptions {
   const pageNames = names("page-names").map(({ text, offset }) => normaliseHostName(text, offset, report));
   const mode = textAt("mode");
-  const configuredMode = mode?.text === "mixed" || mode?.text === "closed" ? mode.text : null;
-  if (mode !== null && configuredMode === null) {
-    const openRemedy =
-      "remove the line; to disable encryption on a server that had a cluster key, start it with --mode open";
-    report(
-      mode.offset,
-      `mode is ${quoteForMessage(mode.text)}`,
-      mode.text === "open" ? openRemedy : "use mixed or closed",
-    );
-  }
+  const configuredMode = SECURITY_MODES.find((each) => each === mode?.text) ?? null;
+  if (mode !== null && configuredMode === null)
+    report(mode.offset, `mode is ${quoteForMessage(mode.text)}`, "use closed, mixed or open");
   const [certificate, key, authority] = CERTIFICATE_OPTIONS.map(textAt);
   const first = CERTIFICATE_OPTIONS.find((option) => values.has(option));
   for (const option of ["tls-certificate", "tls-key"] as const)

@@ -1,13 +1,12 @@
 /**
  * Determines the server's security mode from the operator's files and from its previous mode:
  *
- *   no key, and never had one    open
- *   a key, `mode` not set        mixed, or closed if it was closed; with an empty database, adopts its peers' mode
- *   a key, `mode` set            the configured mode
- *   no key, but had one before   an error, because a lost file must not turn encryption off
- *
- * Only `--mode open` on the command line returns a server to open mode.
+ *   `--mode open`, or `mode` set   that mode; all but `open` need a key
+ *   a key                          closed, or an error if it was mixed, because closing would lock out peers and clients
+ *   no key, on loopback            open, or an error if it had a key, because a lost file must not turn encryption off
+ *   no key, on another address     an error, because anyone could read the files
  */
+import { BlockList, isIPv6 } from "node:net";
 import { join } from "node:path";
 import type { Security, SecurityMode } from "../../../kernel/boundary/security-mode.ts";
 import { readCertificate } from "../config/credentials/certificate-files.ts";
@@ -17,7 +16,7 @@ import {
   readClusterKeys,
 } from "../config/credentials/cluster-key-file.ts";
 import { type ConfigProblem, fileProblem } from "../../config/config-problem.ts";
-import type { SecurityOptions, ConfiguredMode } from "../config/server-file.ts";
+import type { SecurityOptions } from "../config/server-file.ts";
 import type { TlsCertificate } from "../../crypto/auth/self-signed-certificate.ts";
 import type { ClusterKey } from "../../crypto/auth/cluster-key.ts";
 import type { ServerCredentials } from "../../crypto/auth/keyring.ts";
@@ -28,43 +27,31 @@ export type SecuritySources = {
   readonly options: SecurityOptions;
   /** True with `--mode open`, in which case the key and certificate files are not read. */
   readonly isForcedOpen: boolean;
+  /** The IP address on which the server listens. */
+  readonly host: string;
   /** Wall-clock time in milliseconds since the Unix epoch. */
   readonly wall: number;
 };
 
 export type LoadedSecurity = {
   readonly mode: SecurityMode;
-  readonly follows?: true;
   readonly keys: LoadResult<readonly ClusterKey[]>;
   readonly certificate: LoadResult<TlsCertificate | null>;
 };
 
-/**
- * The security mode saved in the database. `following` means that the server runs in mixed mode until it has learnt the
- * mode of its peers.
- */
-export type SavedMode = SecurityMode | "following";
-/**
- * The previous mode. `new` is open with no images. `unreadable` is a damaged mode file, which shows only that it was
- * not open.
- */
-export type PreviousMode = SavedMode | "new" | "unreadable";
+/** The mode saved in the database. `unreadable` is a damaged mode file, which shows only that it was not open. */
+export type PreviousMode = SecurityMode | "unreadable";
 
-export function loadSecurity(
-  { path, options, isForcedOpen, wall }: SecuritySources,
-  previous: PreviousMode,
-): LoadedSecurity {
+export function loadSecurity(sources: SecuritySources, previous: PreviousMode): LoadedSecurity {
+  const { path, options, isForcedOpen, wall } = sources;
   const noProblems = { problems: [], warnings: [] };
-  if (isForcedOpen)
+  if (isForcedOpen || options.mode === "open")
     return { mode: "open", keys: { value: [], ...noProblems }, certificate: { value: null, ...noProblems } };
   const keys = readClusterKeys(path);
   const certificate = readCertificate(path, options.certificate, wall);
   const hasKey = keys.value.length > 0;
-  if (hasKey && options.mode === null && (previous === "new" || previous === "following"))
-    return { mode: "mixed", follows: true, keys, certificate };
-  if (hasKey && (previous !== "unreadable" || options.mode !== null))
-    return { mode: options.mode ?? (previous === "closed" ? "closed" : "mixed"), keys, certificate };
-  const problem = hasKey ? unknownModeProblem(path) : missingKeyProblem(path, options.mode, previous);
+  const problem = hasKey ? unstatedModeProblem(sources, previous) : missingKeyProblem(sources, previous);
+  if (hasKey && problem === null) return { mode: options.mode ?? "closed", keys, certificate };
   const problems = keys.problems.length > 0 || problem === null ? keys.problems : [problem];
   const isUnused = options.certificate !== null && problems.length === 0;
   return {
@@ -83,32 +70,44 @@ export function fatalSecurityProblems({ keys }: LoadedSecurity): readonly Config
   return keys.problems;
 }
 
-export function toCredentials({ keys, certificate, ...mode }: LoadedSecurity): ServerCredentials {
-  return { ...mode, keys: keys.value, certificate: certificate.value };
+export function toCredentials({ mode, keys, certificate }: LoadedSecurity): ServerCredentials {
+  return { mode, keys: keys.value, certificate: certificate.value };
 }
 
 /** Returns the kernel's view of the security settings, which has the key fingerprints but not the keys. */
-export function toKernelSecurity({ mode, keys, follows }: ServerCredentials): Security {
-  return { mode, keys: keys.map(({ id }) => id), ...(follows === true ? { follows } : {}) };
+export function toKernelSecurity({ mode, keys }: ServerCredentials): Security {
+  return { mode, keys: keys.map(({ id }) => id) };
 }
 
 function missingKeyProblem(
-  path: string,
-  configuredMode: ConfiguredMode | null,
+  { path, options, host }: SecuritySources,
   previous: PreviousMode,
 ): ConfigProblem | null {
   const file = join(path, CLUSTER_KEY_FILE);
-  if (previous !== "open" && previous !== "new") {
-    const was = previous === "unreadable" ? "mixed or closed" : previous === "following" ? "mixed" : previous;
-    const remedy = "copy it from another server, or start with --mode open to disable encryption";
+  if (previous !== "open") {
+    const was = previous === "unreadable" ? "mixed or closed" : previous;
+    const remedy = "copy it from another server, or set mode: open in server.yaml to disable encryption";
     return fileProblem(file, `no such file, but this server was last in ${was} mode`, remedy);
   }
-  return configuredMode === null
-    ? null
-    : fileProblem(file, `no such file, but server.yaml sets mode: ${configuredMode}`, GENERATE_KEY_REMEDY);
+  if (options.mode !== null)
+    return fileProblem(file, `no such file, but server.yaml sets mode: ${options.mode}`, GENERATE_KEY_REMEDY);
+  if (isLoopback(host)) return null;
+  return fileProblem(
+    file,
+    `no such file, so anyone who can connect to ${host} could read the deployed files`,
+    "copy the key from another server, or create a cluster with `ciruela-server init`; to run without encryption, as 0.6.12 does, set mode: open in server.yaml",
+  );
 }
 
-const GENERATE_KEY_REMEDY = "generate a cluster key with `ciruela-server keygen FILE`, or remove the option";
+function isLoopback(host: string): boolean {
+  const loopback = new BlockList();
+  loopback.addSubnet("127.0.0.0", 8);
+  loopback.addAddress("::1", "ipv6");
+  return loopback.check(host, isIPv6(host) ? "ipv6" : "ipv4");
+}
+
+const GENERATE_KEY_REMEDY =
+  "copy the key from another server, or generate one with `ciruela-server keygen FILE`";
 
 function unusedCertificateWarning(path: string): ConfigProblem {
   return fileProblem(
@@ -118,7 +117,16 @@ function unusedCertificateWarning(path: string): ConfigProblem {
   );
 }
 
-function unknownModeProblem(path: string): ConfigProblem {
-  const what = "mode is not set, and the `mode` file in the database directory is damaged";
-  return fileProblem(join(path, "server.yaml"), what, "add the line mode: mixed or mode: closed");
+function unstatedModeProblem(
+  { path, options }: SecuritySources,
+  previous: PreviousMode,
+): ConfigProblem | null {
+  if (options.mode !== null || previous === "open" || previous === "closed") return null;
+  const cause =
+    previous === "mixed"
+      ? "this server was last in mixed mode"
+      : "the `mode` file in the database directory is damaged";
+  const remedy =
+    "add the line mode: closed, or mode: mixed to keep accepting unencrypted traffic from anyone";
+  return fileProblem(join(path, "server.yaml"), `mode is not set, and ${cause}`, remedy);
 }

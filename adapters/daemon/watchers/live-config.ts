@@ -66,7 +66,6 @@ export type LiveConfig = {
   readonly versionsRootOf: (root: RootName) => RootName | undefined;
   /** Returns the reasons why the hooks of a base directory cannot be started now. */
   readonly hookErrors: (key: string) => readonly HookError[];
-  readonly adoptMode: LiveSecurity["adoptMode"];
   /** Called once this server holds the database lock. */
   readonly onDatabaseLocked: () => void;
 };
@@ -224,7 +223,6 @@ export function createLiveConfig({ path, db, start, host, security }: LiveConfig
     roots: () => roots,
     versionsRootOf: (root) => active.directories.find((each) => each.root === root)?.versions?.root,
     hookErrors: (key) => findHookErrors(active, key),
-    adoptMode: (mode, log) => security.adoptMode(mode, log),
     onDatabaseLocked: () => security.onDatabaseLocked(),
     watchedDirectories: () => [
       ...new Set([

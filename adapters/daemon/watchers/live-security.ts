@@ -5,18 +5,16 @@
  */
 import { dirname, resolve } from "node:path";
 import type { Event } from "../../../kernel/boundary/event.ts";
-import type { KeyedMode } from "../../../kernel/boundary/security-mode.ts";
 import type { ConfigProblem } from "../../config/config-problem.ts";
 import type { SecurityOptions } from "../config/server-file.ts";
 import { readTokens } from "../config/credentials/tokens-file.ts";
 import type { Log } from "../monitoring/log.ts";
 import type { Keyring, ServerCredentials } from "../../crypto/auth/keyring.ts";
 import { createFileErrorTracker, createLastKnownGood } from "./last-known-good.ts";
-import { hasNoImages, readSavedMode, writeSavedMode } from "../lifecycle/security-mode-file.ts";
+import { readSavedMode, writeSavedMode } from "../lifecycle/security-mode-file.ts";
 import {
   fatalSecurityProblems,
   loadSecurity,
-  type SavedMode,
   type SecuritySources,
   toKernelSecurity,
 } from "../lifecycle/security-mode.ts";
@@ -29,8 +27,6 @@ export type LiveSecurity = {
   problemsOf(options: SecurityOptions): readonly ConfigProblem[];
   /** Sets new options, which take effect at the next `poll`. */
   replace(options: SecurityOptions): void;
-  /** Adopts the security mode that a new server has learnt from its peers. */
-  adoptMode(mode: KeyedMode, log: Log): readonly Event[];
   /** Called once this server holds the database lock and may write to the database. */
   onDatabaseLocked(): void;
   /** Returns the directories that hold the certificate files. */
@@ -44,7 +40,7 @@ export type LiveSecurityOptions = Omit<SecuritySources, "wall"> & {
 };
 
 export function createLiveSecurity(settings: LiveSecurityOptions): LiveSecurity {
-  const { path, db, keyring, isForcedOpen, wall } = settings;
+  const { path, db, keyring, isForcedOpen, host, wall } = settings;
   const start = keyring.now();
   const keys = createLastKnownGood("cluster key", start.keys, (value) => value.map(({ id }) => id).join(" "));
   const certificates = createLastKnownGood("certificate", [start.certificate], JSON.stringify);
@@ -54,9 +50,7 @@ export function createLiveSecurity(settings: LiveSecurityOptions): LiveSecurity 
   let saved = readSavedMode(db);
 
   function read(requested: SecurityOptions) {
-    const now = savedModeOf(keyring.now());
-    const before = now === "open" && hasNoImages(db) ? "new" : now;
-    return loadSecurity({ path, options: requested, isForcedOpen, wall: wall() }, before);
+    return loadSecurity({ path, options: requested, isForcedOpen, host, wall: wall() }, keyring.now().mode);
   }
 
   /**
@@ -64,9 +58,8 @@ export function createLiveSecurity(settings: LiveSecurityOptions): LiveSecurity 
    * the error.
    */
   function save(): readonly ConfigProblem[] {
-    const mode = savedModeOf(keyring.now());
-    const problem =
-      !holdsDatabaseLock || mode === (saved === "new" ? "open" : saved) ? null : writeSavedMode(db, mode);
+    const { mode } = keyring.now();
+    const problem = !holdsDatabaseLock || mode === saved ? null : writeSavedMode(db, mode);
     if (holdsDatabaseLock && problem === null) saved = mode;
     return problem === null ? [] : [problem];
   }
@@ -80,9 +73,7 @@ export function createLiveSecurity(settings: LiveSecurityOptions): LiveSecurity 
     keyring.replace(next);
     save();
     if (!hasChanged) return [];
-    const [names, namesBefore] = [security.keys.join(" "), previous.keys.join(" ")];
-    if (security.mode !== previous.mode || names !== namesBefore)
-      log.trace("security_changed", { mode: security.mode, keys: names });
+    log.trace("security_changed", { mode: security.mode, keys: security.keys.join(" ") });
     return [{ kind: "security_changed", security }];
   }
 
@@ -94,14 +85,13 @@ export function createLiveSecurity(settings: LiveSecurityOptions): LiveSecurity 
       const newKeys = keys.update(found.keys.value, found.keys.problems, log, warnings);
       const { value, problems, warnings: doubts } = found.certificate;
       const [certificate = before.certificate] = certificates.update([value], problems, log, doubts) ?? [];
-      const { mode, follows } = found.keys.problems.length > 0 ? before : found;
+      const { mode } = found.keys.problems.length > 0 ? before : found;
       const { tokens, problems: tokenProblems } = readTokens(path);
       tokenErrors.update(tokenProblems, log);
       return [
         ...applyChange(
           {
             mode,
-            ...(follows === true ? { follows } : {}),
             keys: newKeys ?? before.keys,
             tokens,
             certificate,
@@ -117,10 +107,6 @@ export function createLiveSecurity(settings: LiveSecurityOptions): LiveSecurity 
     replace(requested) {
       options = requested;
     },
-    adoptMode(mode, log) {
-      const { follows, ...trusted } = keyring.now();
-      return follows === true ? applyChange({ ...trusted, mode }, log) : [];
-    },
     onDatabaseLocked() {
       holdsDatabaseLock = true;
       save();
@@ -131,8 +117,4 @@ export function createLiveSecurity(settings: LiveSecurityOptions): LiveSecurity 
       return [certificate, key, authority ?? key].map((each) => dirname(resolve(path, each)));
     },
   };
-}
-
-function savedModeOf({ mode, follows }: ServerCredentials): SavedMode {
-  return follows === true ? "following" : mode;
 }

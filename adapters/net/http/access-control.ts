@@ -1,8 +1,9 @@
 /**
  * Access control for HTTP requests and WebSocket upgrades, depending on the security mode:
  *
- *   open, mixed   all requests are allowed
- *   closed        only requests over TLS that carry a proof of key possession or a page token
+ *   open     all requests are allowed
+ *   mixed    the same, but a client that would rather use TLS is sent there
+ *   closed   only requests over TLS that carry a proof of key possession or a page token
  */
 import type { IncomingMessage } from "node:http";
 import type { Duplex } from "node:stream";
@@ -12,7 +13,7 @@ import type { AuthProof } from "../../../kernel/boundary/security-mode.ts";
 import type { PublicKey } from "../../../kernel/signatures/public-key.ts";
 import type { Verifier } from "../../runtime/ports.ts";
 import type { Keyring } from "../../crypto/auth/keyring.ts";
-import { CLUSTERS_HEADER } from "../tls/dialler.ts";
+import { CLUSTERS_HEADER, OPTIONAL_TLS_HEADER } from "../tls/dialler.ts";
 import { kindOfToken } from "../../crypto/auth/page-token.ts";
 import { PROOF_HEADER } from "../../crypto/auth/proof-header.ts";
 import { createProofCheck } from "../../crypto/auth/verify-proof.ts";
@@ -66,6 +67,10 @@ const NEEDS_TLS: AccessDenial = {
   headers: { Upgrade: "TLS/1.3, HTTP/1.1", Connection: "Upgrade, close" },
   body: "This cluster requires HTTPS. Use https:// with the same host and port.\n",
 };
+const OFFERS_TLS: AccessDenial = {
+  ...NEEDS_TLS,
+  headers: { ...NEEDS_TLS.headers, [OPTIONAL_TLS_HEADER]: "1" },
+};
 /** Basic authentication challenge (RFC 7617). Browsers display the realm in their login prompt. */
 const NEEDS_PROOF: AccessDenial = {
   status: 401,
@@ -95,6 +100,10 @@ export function createAccessControl(options: AccessOptions) {
     if (!(socket instanceof TLSSocket)) return done(null);
     const header = headers[PROOF_HEADER];
     check(socket, typeof header === "string" ? header : undefined, done);
+  }
+
+  function shouldOfferTls({ socket, headers }: IncomingMessage): boolean {
+    return keyring.now().mode === "mixed" && OPTIONAL_TLS_HEADER in headers && !(socket instanceof TLSSocket);
   }
 
   const isKnown = (proof: AuthProof): boolean => (mayOpen ?? isServer)(proof);
@@ -132,6 +141,7 @@ export function createAccessControl(options: AccessOptions) {
       request: IncomingMessage,
       done: (denial: AccessDenial | null, proof: AuthProof | null) => void,
     ): void {
+      if (shouldOfferTls(request)) return done(OFFERS_TLS, null);
       if (isClosed() && !(request.socket instanceof TLSSocket)) return done(NEEDS_TLS, null);
       proofOf(request, (proof) => {
         const isAllowed = !isClosed() || (proof !== null && isKnown(proof));
@@ -146,6 +156,7 @@ export function createAccessControl(options: AccessOptions) {
       grant(proof, target, done);
     },
     authorisePage(request: IncomingMessage, target: string, done: OnDecision): void {
+      if (shouldOfferTls(request)) return done(OFFERS_TLS);
       if (isRelayRequest(target))
         return proofOf(request, (proof) =>
           done(grantRelay(proof, request.socket instanceof TLSSocket, target)),

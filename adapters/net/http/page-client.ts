@@ -12,7 +12,7 @@ import { isUsablePort, splitAddress } from "../address.ts";
 import { startTimeout } from "../pause-aware-timeout.ts";
 import type { HttpPort } from "../../runtime/ports.ts";
 import { isHandshakeTimeout } from "../tls/connect.ts";
-import { type Dialler, learnClusterKeys, shouldRetryRequest } from "../tls/dialler.ts";
+import { type Dialler, learnClusterKeys, plaintextHeadersOf, shouldRetryRequest } from "../tls/dialler.ts";
 import { PROOF_HEADER } from "../../crypto/auth/proof-header.ts";
 import { destroyOnAbort, keepAfterAbort } from "../abort.ts";
 import { type IdleAgents, PageAgents } from "./page-agents.ts";
@@ -97,14 +97,17 @@ export function createPageClient(options: PageClientOptions): PageClient {
       path,
       agent: agent ?? plain,
       maxHeaderSize: HEADER_BYTES_MAX,
-      // Through a proxy the host can be a DNS alias, which the server's guard against DNS rebinding would reject.
-      ...(isIP(host) === 0 ? { headers: { host: `localhost:${port}` } } : {}),
+      headers: {
+        // Through a proxy the host can be a DNS alias, which the server's guard against DNS rebinding would reject.
+        ...(isIP(host) === 0 && { host: `localhost:${port}` }),
+        ...(agent === null && plaintextHeadersOf(dialler)),
+      },
       ...(isWildcardHost ? {} : { localAddress: options.localHost }),
     });
     request.on("response", (response) => {
       const { statusCode } = response;
       const parts: Buffer[] = [];
-      if (dialler !== undefined && shouldRetryRequest(dialler, address, statusCode, agent !== null))
+      if (dialler !== undefined && shouldRetryRequest(dialler, address, response, agent !== null))
         return finish(null, undefined, secure);
       if (agent !== null) learnClusterKeys(dialler, address, response);
       const machine = parseMachineId(String(response.headers[MACHINE_HEADER]));

@@ -1,7 +1,10 @@
 /**
  * Opens a client's TLS sessions to servers. The client trusts the cluster keys given with `--cluster`, or else those
  * that it has seen at that host before. On the first connection it trusts the key that it sees and notifies the user,
- * as ssh does.
+ * as ssh does. A CI job has no user to notify and forgets the key, so it refuses instead.
+ *
+ * A mixed server offers TLS without requiring it. Its key is neither saved nor expected of its peers, because a mixed
+ * cluster may contain servers without a key.
  *
  *   plaintext -> 426: TLS only -> session -> trusted -> 401: proof required -> session with a proof -> open
  *                                         \-> rejected                      \-> 401 again: none of the user's keys is allowed
@@ -34,6 +37,8 @@ export type TrustNotice =
       readonly key: KeyId;
       readonly origin: KeyOrigin;
     }
+  /** A CI job knows no key for this server. */
+  | { readonly kind: "unknown_cluster"; readonly host: string; readonly key: KeyId }
   /** The server's key is not trusted. */
   | {
       readonly kind: "other_cluster";
@@ -55,6 +60,8 @@ export type ClientTrustOptions = {
    * keys that are remembered for its host.
    */
   readonly isNamedByProject?: boolean;
+  /** If false, a server whose key is neither pinned nor saved is refused. */
+  readonly trustsOnFirstUse: boolean;
   readonly tunnel?: Tunnel | undefined;
   /** Closes all sessions. */
   readonly signal?: AbortSignal;
@@ -92,7 +99,8 @@ export function createClientDialler(trust: ClientTrustOptions): Dialler {
   const prover = createSessionProver(warn, trust.failed);
   const seenKeys = new Set<KeyId>();
   const presentedKeys = new Map<Address, KeyId>();
-  const closed = new Set<Address>();
+  /** What each server that has rejected plaintext said about TLS. */
+  const tlsPolicies = new Map<Address, "required" | "optional">();
   /**
    * Servers that rejected an earlier proof. For them we sign with all of the user's keys, even those that need a
    * passphrase.
@@ -168,6 +176,13 @@ export function createClientDialler(trust: ClientTrustOptions): Dialler {
       throw new Error(`${host} presented the untrusted cluster key ${key}`);
     }
     const isNew = expected === null && !known.has(key) && !seenKeys.has(key);
+    if (isNew && !trust.trustsOnFirstUse) {
+      socket.destroy();
+      onAttempt(address, "unknown_cluster");
+      notify({ kind: "unknown_cluster", host, key });
+      throw new Error(`${host} presented the unknown cluster key ${key}`);
+    }
+    if (expected === null && tlsPolicies.get(address) === "optional") return connected;
     if (named !== null && !named.includes(key) && !seenKeys.has(key))
       notify({ kind: "outdated_fingerprint", host, key, origin: isNamedByProject ? "project" : "named" });
     seenKeys.add(key);
@@ -191,10 +206,11 @@ export function createClientDialler(trust: ClientTrustOptions): Dialler {
 
   return {
     tunnel,
+    prefersTls: true,
     wantsTls: (address) =>
-      closed.has(address) || expectedAt(hostOf(address)) !== null || known.problem !== null,
-    plainRefused(address) {
-      closed.add(address);
+      tlsPolicies.has(address) || expectedAt(hostOf(address)) !== null || known.problem !== null,
+    plainRefused(address, isOptional) {
+      tlsPolicies.set(address, isOptional ? "optional" : "required");
       return true;
     },
     proofRefused(address) {

@@ -14,6 +14,12 @@ import type { Tunnel } from "../proxy/tunnel.ts";
  */
 export const CLUSTERS_HEADER = "ciruela-clusters";
 
+/**
+ * A client sends this header with a plaintext request if it would rather use TLS. A mixed server then responds as a
+ * closed one does, and repeats the header to show that it would also accept plaintext.
+ */
+export const OPTIONAL_TLS_HEADER = "ciruela-optional-tls";
+
 export type TlsSession = {
   readonly socket: TLSSocket;
   /** The identity that the remote server has proved. */
@@ -25,13 +31,15 @@ export type TlsSession = {
 export type Dialler = {
   /** Opens connections through a proxy. `open` already uses it; a caller needs it only for plaintext. */
   readonly tunnel?: Tunnel | undefined;
+  /** True if every server that offers TLS should be reached with it. */
+  readonly prefersTls?: boolean;
   /**
    * Returns true if a connection to this address should use TLS. `requested` is true if the state machine has requested
    * TLS for it.
    */
   wantsTls(address: Address, requested: boolean): boolean;
-  /** Called when a server rejects a plaintext request because it requires TLS. Returns true to retry with TLS. */
-  plainRefused(address: Address): boolean;
+  /** Called when a server rejects a plaintext request because it requires or offers TLS. Returns true to retry with TLS. */
+  plainRefused(address: Address, isOptional: boolean): boolean;
   /** Called when a server responds with 401 over TLS. Returns true to retry in a new session with a different proof. */
   proofRefused?(address: Address): boolean;
   /** Called with the `ciruela-clusters` header of a TLS response, which lists all keys that the server accepts. */
@@ -43,14 +51,19 @@ export type Dialler = {
   open(address: Address, localAddress: string | undefined): Promise<TlsSession>;
 };
 
+/** Returns the headers that a request without TLS carries. */
+export function plaintextHeadersOf(dialler: Dialler | undefined): Readonly<Record<string, string>> {
+  return dialler?.prefersTls === true ? { [OPTIONAL_TLS_HEADER]: "1" } : {};
+}
+
 /** Returns true if a rejected request should be retried, with TLS or with a different proof. */
 export function shouldRetryRequest(
   dialler: Dialler,
   address: Address,
-  status: number | undefined,
+  { statusCode: status, headers }: IncomingMessage,
   isSecure: boolean,
 ): boolean {
-  if (status === 426) return !isSecure && dialler.plainRefused(address);
+  if (status === 426) return !isSecure && dialler.plainRefused(address, OPTIONAL_TLS_HEADER in headers);
   return status === 401 && isSecure && dialler.proofRefused?.(address) === true;
 }
 

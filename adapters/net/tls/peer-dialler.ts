@@ -11,9 +11,7 @@ export function createPeerDialler(keyring: Keyring): Dialler {
   const watch = createSessionWatch(keyring);
   return {
     wantsTls: (_, requested) => hasKey() && (requested || keyring.now().mode === "closed"),
-    // Retry with TLS, unless this server is new and has yet to adopt its peers' security mode. It must not fetch from a
-    // closed peer before it is closed itself.
-    plainRefused: () => hasKey() && keyring.now().follows !== true,
+    plainRefused: hasKey,
     async open(address, localAddress) {
       const [first] = keyring.now().keys;
       if (first === undefined) throw new Error("no cluster key to open a TLS session with");

@@ -20,6 +20,7 @@ export type DialOptions = {
   readonly localAddress: string | undefined;
   /** The protocol features that this side offers. */
   readonly offer: string;
+  readonly headers: Readonly<Record<string, string>>;
   /** Returns the features that the remote side offers, once it has responded. */
   readonly remoteOffer: () => string | undefined;
   /** Returns the frame to send with the upgrade request, if there is one. */
@@ -38,6 +39,7 @@ export function dialSocket({
   address,
   localAddress,
   offer,
+  headers,
   remoteOffer,
   earlyFrame,
   session,
@@ -54,6 +56,7 @@ export function dialSocket({
     autoPong: false,
     localAddress,
     headers: {
+      ...headers,
       host: "ciruela_internal",
       origin: "http://ciruela_internal/",
       ...(offer === "" ? {} : { [FEATURES_HEADER]: offer }),

@@ -54,7 +54,13 @@ import { upgradeRejectionOf } from "./origin-check.ts";
 import { plainBytes } from "../../process/io/buffer-to-uint8array.ts";
 import type { ConnectionPort } from "../../runtime/ports.ts";
 import { isHandshakeTimeout } from "../tls/connect.ts";
-import { type Dialler, learnClusterKeys, shouldRetryRequest, type TlsSession } from "../tls/dialler.ts";
+import {
+  type Dialler,
+  learnClusterKeys,
+  plaintextHeadersOf,
+  shouldRetryRequest,
+  type TlsSession,
+} from "../tls/dialler.ts";
 import { checkKeepalive, createPonger, IDLE_PING, type Keepalive, resumeKeepalive } from "./keepalive.ts";
 
 const CLOSE_GRACE_MS = 1_000; // A busy 0.6.12 client may need this long to register a new connection.
@@ -417,6 +423,7 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
       address,
       localAddress,
       offer: diallingOffer,
+      headers: session === null ? plaintextHeadersOf(dialler) : {},
       remoteOffer: () => offer,
       earlyFrame: () => options.earlyFrameOf?.(conn) ?? null,
       session,
@@ -442,10 +449,10 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
       if (link.why === "refused" && deadline !== undefined && syscall !== "connect") link.declinedWith ??= 0;
     });
     socket.on("close", () => clearTimeout(deadline));
-    socket.on("unexpected-response", (_, { statusCode }) => {
-      if (dialler !== undefined && shouldRetryRequest(dialler, address, statusCode, tls))
+    socket.on("unexpected-response", (_, response) => {
+      if (dialler !== undefined && shouldRetryRequest(dialler, address, response, tls))
         dial(conn, address, true, dialler);
-      link.declinedWith = statusCode;
+      link.declinedWith = response.statusCode;
       terminate(link, "refused");
     });
     let wire: Duplex | null = null;

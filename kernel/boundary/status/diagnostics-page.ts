@@ -66,6 +66,8 @@ const directory = object({
   hook_errors: optional(listOf(text, ROWS_MAX)),
   /** The same errors, each with the option in `server.yaml` that it concerns. Absent before 1.0.0-alpha.4. */
   hook_faults: optional(arrayOf(object({ option: text, what: text }), ROWS_MAX)),
+  /** Present if `hook-directory: none` makes a hook run among the deployed files. */
+  hooks_in_version: optional(isTrue),
   /** Null if no voter list is in use. Absent if the server does not have the `membership` feature. */
   voters: optional(orNull(voters)),
   /** Present if `voters` is null because the list has dissolved. */

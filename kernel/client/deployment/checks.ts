@@ -1,11 +1,13 @@
 /** Applies the guards (`guards.ts`) during a deployment: collects the findings, and reports those that only warn. */
 import type { ReadResult } from "../read/state.ts";
 import { type UpdateRoutine, remainingTime, runTask, outsideDeadline } from "../update/routine.ts";
+import { pollSignerAcceptance } from "../update/signer-acceptance.ts";
 import type { UploadMode, UploadJob } from "../upload/state.ts";
 import { emptiesPath, type Emptiness } from "./empty-tree.ts";
 import { type Finding, type Intent, judgeFindings, findVersionFaults } from "./guards.ts";
 import { type SignedImage, UNKNOWN_SIGNER } from "./history.ts";
-import type { DeploymentRefusal, PathView, Place } from "./outcome.ts";
+import { atPlace } from "./observe.ts";
+import type { DeploymentRefusal, PathView, Place, UntrustedSigner } from "./outcome.ts";
 import { planRollout } from "./plan.ts";
 import { type DeploymentRun, wallTime } from "./request.ts";
 
@@ -22,17 +24,30 @@ export function checkFindings(
   return refused === undefined ? null : { kind: "guard", finding: refused };
 }
 
-/** A signature covers every file of a version, so the user must not sign blindly what a server has sent. */
-export function checkSigner(
+type SignerCheckOptions = {
+  /** A survey of the place, if the command has one. */
+  readonly view?: PathView;
+  /** True if the guard `revoked` has run, so that a revoked version is one that the user has named. */
+  readonly isGuarded?: true;
+  readonly isFallback?: true;
+};
+
+/** A signature covers every file of a version, so the user or the cluster must trust its signer. */
+export function* checkSigner(
   { request, host }: DeploymentRun,
   place: Place,
   version: SignedImage,
-  isFallback = false,
-): DeploymentRefusal | null {
+  { view, isGuarded, isFallback }: SignerCheckOptions = {},
+): UpdateRoutine<UntrustedSigner | null> {
   if (version.trust === "trusted") return null;
-  if (request.mustBeSigned) return { kind: "untrusted", version };
-  host.notify(place, { kind: "untrusted", version, isFallback });
-  return null;
+  if (request.mustBeSigned) return { kind: "untrusted", version, acceptance: null };
+  if (isGuarded && version.isRevoked) {
+    host.notify(place, { kind: "revoked_named", version, isFallback: isFallback === true });
+    return null;
+  }
+  const poll = pollSignerAcceptance(place.path, version.signers, place.cluster.entryPoints, view?.servers);
+  const acceptance = yield* atPlace(place, poll);
+  return acceptance.isAccepted ? null : { kind: "untrusted", version, acceptance };
 }
 
 export function* readCurrent(
@@ -84,7 +99,9 @@ export function* checkRollout(
       named !== null && [canary.before, fallback?.release?.id].some((id) => id?.startsWith(named));
     const faults = fallback === undefined || isNamed ? [] : findVersionFaults(fallback, view.responding);
     const findings = faults.map((guard) => ({ guard, version, isFallback: true }) as const);
-    const refusal = checkFindings(run, place, findings, "deploy") ?? checkSigner(run, place, version, true);
+    const refusal =
+      checkFindings(run, place, findings, "deploy") ??
+      (yield* checkSigner(run, place, version, { view, isGuarded: true, isFallback: true }));
     if (refusal !== null) return refusal;
   }
   if (run.request.dryRun !== true) run.host.notify(place, { kind: "rollout", rollout, view });

@@ -1,4 +1,5 @@
 /** The output of a deployment: its view, its plan, its notices, and how it ends. Every output format and the library render these. */
+import type { SignerAcceptance } from "../update/signer-acceptance.ts";
 import type { ErrorResult } from "../../core/base/result.ts";
 import type { ByteString } from "../../core/base/text.ts";
 import type { IndexBody } from "../../core/index/builder.ts";
@@ -129,11 +130,18 @@ export type RetainNotice =
       Record<"added" | "dropped", readonly ByteString[]>
     >);
 
+/** `acceptance` is null with `--trusted-keys`, which replaces the cluster's verdict. */
+export type UntrustedSigner = {
+  readonly kind: "untrusted";
+  readonly version: SignedImage;
+  readonly acceptance: SignerAcceptance | null;
+};
+
 export type RetainResult =
   | { readonly kind: "unreadable"; readonly error: FailedRead }
   /** The current version is not the expected one, or belongs to a command that started later. */
   | { readonly kind: "mismatch" | "overtaken"; readonly current: ImageId | null }
-  | { readonly kind: "untrusted"; readonly version: SignedImage }
+  | UntrustedSigner
   /** Nothing was uploaded, because the build and the current version, which has `blockBytes`, cannot be combined. */
   | { readonly kind: "block_size"; readonly blockBytes: number }
   /** No server has switched. `servers` are those that did not serve the build's assets in time, if that was the cause. */
@@ -152,7 +160,8 @@ export type RetainResult =
 export type DeploymentRefusal =
   | { readonly kind: "guard"; readonly finding: Finding }
   | HistoryRefusal
-  | { readonly kind: "untrusted" | "unsigned"; readonly version: SignedImage }
+  | UntrustedSigner
+  | { readonly kind: "unsigned"; readonly version: SignedImage }
   | { readonly kind: "unreadable"; readonly error: FailedRead }
   | { readonly kind: "record"; readonly error: ErrorResult<string> }
   | { readonly kind: "expiry"; readonly failure: RecordFailure; readonly view: PathView }
@@ -221,7 +230,7 @@ export type DeploymentNotice =
   /** An upload has reported a failure. It has succeeded after all if there is a continuation. */
   | { readonly kind: "failure_judged"; readonly continuation: Continuation | null }
   | { readonly kind: "observed"; readonly servers: readonly SurveyedServer[] }
-  | { readonly kind: "untrusted"; readonly version: SignedImage; readonly isFallback: boolean }
+  | { readonly kind: "revoked_named"; readonly version: SignedImage; readonly isFallback: boolean }
   | { readonly kind: "rollout"; readonly rollout: RolloutPlan; readonly view: PathView }
   | { readonly kind: "promoting"; readonly version: HistoryVersion; readonly omitted: readonly ByteString[] }
   | { readonly kind: "releasing"; readonly plan: ReleasePlan }

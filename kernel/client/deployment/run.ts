@@ -249,13 +249,15 @@ function* promote(
   place: Place,
 ): UpdateRoutine<DeploymentOutcome> {
   const [{ host }, { from, path, mode }] = [run, request];
-  const { history } = yield* atPlace(from, observeHistory(run, from));
+  const { view: source, history } = yield* atPlace(from, observeHistory(run, from));
   const chosen = "kind" in history ? history : planPromotion(from.path, history, request.version);
   if ("kind" in chosen) return refuse(from, chosen);
   const { version, findings } = chosen;
   const refusal =
     checkFindings(run, from, findings) ??
-    (version.key === null ? ({ kind: "unsigned", version } as const) : checkSigner(run, from, version));
+    (version.key === null
+      ? ({ kind: "unsigned", version } as const)
+      : yield* checkSigner(run, from, version, { view: source, isGuarded: true }));
   if (refusal !== null) return refuse(from, refusal);
   const record = yield* host.inheritRecord(version);
   if (!record.ok) return refuse(from, { kind: "record", error: record });

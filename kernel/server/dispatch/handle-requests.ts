@@ -202,7 +202,12 @@ function isAllowed(node: NodeState, conn: ConnId, message: ServedRequest): boole
     case "ReplaceDir":
     case "PutRecords":
       return mayUploadTo(node, proof, message.path);
-    case "GetIndexAt":
+    case "GetIndexAt": {
+      // A request for the ID alone is a confirmation. Without the feature, the response would be the whole index.
+      const isConfirmation =
+        message.idOnly === true && connSupports(node.connections, conn, "index-differences");
+      return mayRead(node, proof, message.path) || (isConfirmation && mayUploadTo(node, proof, message.path));
+    }
     case "GetBaseDir":
     case "GetBlocks":
     case "GetTimes":

@@ -125,7 +125,7 @@ import { handleDiskProgress, recordFrozenDisks } from "../monitoring/stalls/stal
 import { createStallsState } from "../state/monitoring/stalls.ts";
 import { closeRevokedConnections, isConnectionAuthorised } from "../cluster/auth/revocation.ts";
 import { applySecurityChange } from "../cluster/auth/reload.ts";
-import { endQuietPeriod, handleModeResponse } from "../cluster/auth/mode-discovery.ts";
+import { recordModeFromPage } from "../cluster/auth/peer-modes.ts";
 import { protectOutgoingEffects } from "../cluster/auth/outgoing-traffic.ts";
 import { forgetAuthenticatedPeers, handleUndecryptableDatagram } from "../cluster/auth/key-problems.ts";
 import { createAuthState, setPeerListResolved, sealOverheadBytes } from "../state/cluster/auth.ts";
@@ -228,7 +228,6 @@ export function step(node: NodeState, event: Event, now: Now): readonly Effect[]
     const { announceAt } = node.downloads.subscriptions;
     if (announceAt !== null && now.mono >= announceAt) announceNewBlocks(node);
   }
-  if (node.runtime.phase === "running") endQuietPeriod(node);
   protectOutgoingEffects(node);
   const { effects } = node;
   node.effects = [];
@@ -302,7 +301,7 @@ function handle(node: NodeState, event: Event): void {
       return; // these events are only delivered to clients
     case "http_got": {
       const waiting = takeOperation(node.runtime.operations, event.op);
-      if (waiting?.kind === "mode") return handleModeResponse(node, waiting.address, event.body);
+      if (waiting?.kind === "mode") return recordModeFromPage(node, waiting.address, event.body);
       if (waiting?.kind === "trial") return handleProbeResult(node, waiting, event.body !== null);
       if (waiting !== null && "address" in waiting) {
         recordPeerClock(node, waiting.address, event.date);

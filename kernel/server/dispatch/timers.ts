@@ -53,7 +53,6 @@ import { checkPeerClocks } from "../cluster/membership/clock-skew.ts";
 import { reportMissedConfig } from "../cluster/membership/missed-config.ts";
 import { retryCleanups } from "../maintenance/gc/delete-queue.ts";
 import { recheckStartupProblems } from "../maintenance/directories/clear-startup-problems.ts";
-import { discoverClusterMode } from "../cluster/auth/mode-discovery.ts";
 import { checkPeerModes } from "../cluster/auth/peer-modes.ts";
 import { checkPeerKeys } from "../cluster/auth/key-problems.ts";
 import { closeExpiredConnections } from "../cluster/auth/revocation.ts";
@@ -125,8 +124,6 @@ function runSweep(node: NodeState): void {
  */
 function runRound(node: NodeState): void {
   startRound(node);
-  // A new server must send no plaintext before it knows the cluster's security mode.
-  if (node.auth.quiet !== null) return;
   updateClusterView(node);
   gossipState(node);
   loadAndSaveState(node);
@@ -166,7 +163,6 @@ function updateClusterView(node: NodeState): void {
   checkDuplicateIds(node);
   checkPeerKeys(node);
   checkPeerModes(node);
-  discoverClusterMode(node);
   checkPeerClocks(node);
   reportMissedConfig(node);
   retryAfterBackoff(node);

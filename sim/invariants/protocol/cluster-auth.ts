@@ -45,8 +45,6 @@ type ServerAuthState = {
    * is indistinguishable from a NAT gateway.
    */
   readonly reached: Set<string>;
-  /** True if the server has sent a TLS request to a peer since it started. */
-  hasQueriedPeer: boolean;
   /**
    * True if the server may know of a peer in a different security mode, from one of its datagrams or from a status
    * page.
@@ -91,11 +89,6 @@ export function createClusterAuthChecker({
     // knows the receiver's machine ID.
     if (namesReceiver && !isAt(host, origin.to) && !isExcused())
       return fail(`that ${origin.host} sent to ${origin.to}`);
-    if (state.security.follows === true && origin.mode === "closed" && !isExcused())
-      throw new Violation(
-        "cluster_opened",
-        `${host} is unencrypted, but trusted the closed server ${origin.host}`,
-      );
     const name = `${seal.run} ${seal.count}`;
     if (state.trusted.has(name)) return fail(`of ${origin.host} a second time`);
     state.trusted.add(name);
@@ -134,7 +127,6 @@ export function createClusterAuthChecker({
         forgotten: new Set(),
         challenges: new Set(),
         reached: new Set(),
-        hasQueriedPeer: false,
         hasSeenOtherMode: false,
         proofs: new Map(),
       });
@@ -194,11 +186,10 @@ function checkConnectionKeys(
 }
 
 function checkModeHandling(host: string, state: ServerAuthState, { event, effects }: EventAndEffects): void {
-  const { follows, mode } = state.security;
+  const { mode } = state.security;
   if (event.kind === "datagram")
     state.hasSeenOtherMode ||= event.seal === undefined || originOfSeal(event.seal)?.mode !== mode;
-  state.hasSeenOtherMode ||=
-    event.kind === "security_changed" || (follows === true && event.kind === "http_got");
+  state.hasSeenOtherMode ||= event.kind === "security_changed";
   for (const effect of effects) {
     const reportsMismatch =
       effect.kind === "trace" && effect.mark === "problem" && effect.fields["about"] === "modes";
@@ -206,14 +197,6 @@ function checkModeHandling(host: string, state: ServerAuthState, { event, effect
       throw new Violation(
         "falsely_blamed",
         `${host} reports a mode mismatch, but has only seen its own mode`,
-      );
-    state.hasQueriedPeer ||= effect.kind === "http_get" && effect.tls === true;
-    const isPlaintext =
-      effect.kind === "ready" || (effect.kind === "send_datagram" && effect.sealed !== true);
-    if (follows === true && isPlaintext && state.listed.size > 0 && !state.hasQueriedPeer)
-      throw new Violation(
-        "cluster_opened",
-        `${host} is new, and sent unencrypted traffic before it queried its peers' mode`,
       );
   }
 }

@@ -15,7 +15,7 @@ import { createFaultCoverage } from "../faults/fault-coverage.ts";
 import { SECOND } from "../../world/hosts/timeline.ts";
 import { createTriggers } from "../faults/phase-triggers.ts";
 import { createWorld } from "../../world/hosts/world.ts";
-import { configure, type SimulatedCluster, secretOf } from "./cluster-state.ts";
+import { type SimulatedCluster, secretOf } from "./cluster-state.ts";
 import { createChangingClients } from "../clients/changing-clients.ts";
 import { createHostHistory } from "../expectations/host-history.ts";
 import { sumBy } from "../checking/counters.ts";
@@ -90,16 +90,6 @@ export function createCluster(
         if (nodes.has(host.name)) customChecker?.stepped();
       },
       ending: ({ name }) => monitor.record({ kind: "exited", host: name }),
-      settled(host, mode) {
-        const spec = nodes.get(host.name);
-        // If the security mode is already settled, as on a second request in one tick, feed a plain wake-up, because
-        // the host expects one step per callback.
-        if (spec?.security?.follows !== true) return host.feed({ kind: "wake" });
-        const security = { mode, keys: spec.security.keys };
-        configure(cluster, { ...spec, security }); // the mode is persisted, so later restarts use it too
-        host.station.secrets.security = security;
-        host.feed({ kind: "security_changed", security });
-      },
       crashed(host) {
         if (nodes.has(host.name)) monitor.reviewTrees(host, "power_cut");
       },

@@ -27,7 +27,7 @@ function applySecurity(cluster: SimulatedCluster, name: string): boolean {
 }
 
 function isSame(a: Security, b: Security): boolean {
-  return a.mode === b.mode && a.follows === b.follows && a.keys.join() === b.keys.join();
+  return a.mode === b.mode && a.keys.join() === b.keys.join();
 }
 
 /**
@@ -40,10 +40,7 @@ export function healSecurity(cluster: SimulatedCluster): void {
   for (const { station } of cluster.world.hosts()) station.secrets.trust.isUserPresent = true;
   const all = [...cluster.nodes.values()].map(({ security = OPEN_SECURITY }) => security);
   if (all.every((a) => all.every((b) => isCompatible(a, b)))) return;
-  // Drop the `follows` option, because an operator sets the security mode explicitly. Only a new server adopts the mode
-  // of its peers.
-  const { follows: _, ...explicit } = last;
-  changeSecurity(cluster, { ...explicit, host: "*" });
+  changeSecurity(cluster, { ...last, host: "*" });
 }
 
 function isCompatible(a: Security, b: Security): boolean {
@@ -64,9 +61,5 @@ export function scriptedSecurityOf(
 ): Security {
   const last = actions.findLast(({ host }) => host === "*" || host === name);
   if (last === undefined || isLegacy) return OPEN_SECURITY;
-  return {
-    mode: last.mode,
-    keys: last.keys.map(fakeKeyId),
-    ...(last.follows === true ? { follows: true } : {}),
-  };
+  return { mode: last.mode, keys: last.keys.map(fakeKeyId) };
 }

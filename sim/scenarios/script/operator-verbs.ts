@@ -181,13 +181,9 @@ export const OPERATOR_VERBS = {
         [],
         "all keys are accepted, and the first one encrypts",
       ),
-      flagOption("follows", "a new server with no configured mode, which adopts the mode of its peers"),
     ),
-    ({ mode, keys, follows }) => {
-      if ((mode === "open") !== (keys.length === 0))
-        return "mixed and closed require keys, and open takes none";
-      return follows === true && mode !== "mixed" ? "follows= requires the mode mixed" : null;
-    },
+    ({ mode, keys }) =>
+      (mode === "open") === (keys.length === 0) ? null : "mixed and closed require keys, and open takes none",
   ),
   deceive: defineGrammar(
     "another host records the server's datagrams and replays them with changes",

@@ -10,7 +10,7 @@ import type { TraceFields } from "../../../kernel/boundary/log-events.ts";
 import type { Event } from "../../../kernel/boundary/event.ts";
 import type { Address, ConnId, Now, OpId } from "../../../kernel/core/model/ids.ts";
 import type { UploaderReport } from "../../../kernel/boundary/upload-events.ts";
-import type { KeyedMode, AuthProof, Security } from "../../../kernel/boundary/security-mode.ts";
+import type { AuthProof, Security } from "../../../kernel/boundary/security-mode.ts";
 import type { PublicKey } from "../../../kernel/signatures/public-key.ts";
 import type { FsCall, FsCode } from "../../../kernel/storage/io/syscall-types.ts";
 import type { DiskRequest } from "../../../kernel/storage/disk-requests.ts";
@@ -119,8 +119,6 @@ export type HostObserver = {
   readonly repeated?: (host: Host) => void;
   readonly traced?: (host: Host, mark: string, fields: TraceFields) => void;
   readonly reported?: (host: Host, report: UploaderReport) => void;
-  /** Called when a new server has learnt the cluster's security mode from its peers. */
-  readonly settled?: (host: Host, mode: KeyedMode) => void;
   readonly crashed?: (host: Host) => void;
   /** Called when the disk is replaced. `disk` is `old`, `empty`, or the name of the server that it was cloned from. */
   readonly replaced?: (host: Host, disk: string) => void;

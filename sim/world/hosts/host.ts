@@ -405,10 +405,6 @@ export function createHost(spec: HostSpec, environment: HostEnvironment): Host {
       taker: { take: counting(() => {}) },
       tracer: { trace: counting((mark, fields) => observer.traced?.(host, mark, fields)) },
       ready: counting(listen),
-      // The observer feeds an event, which waits by itself for a busy CPU or a paused process.
-      settleMode: counting((mode) =>
-        endpoint.turns.at(timeline.now(), () => owner === incarnation && observer.settled?.(host, mode)),
-      ),
       measureSpace: counting(() => undefined), // Ignored: the process gets the next periodic measurement instead.
       failed: counting(stop),
       ...(sign === undefined ? {} : { signer: signerOf(sign, user) }),

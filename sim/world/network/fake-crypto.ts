@@ -78,8 +78,7 @@ export type HandshakeProofs = {
 /**
  * Simulates a handshake. Returns the identity that each side proves, or null if the connection is refused.
  *
- * A server in closed mode refuses plaintext. A dialler with a key then retries with TLS, unless it is a new server that
- * is still learning the cluster's mode (`follows`).
+ * A server in closed mode refuses plaintext. A dialler with a key then retries with TLS.
  */
 export function simulateHandshake(
   dialler: ProcessCredentials,
@@ -91,7 +90,6 @@ export function simulateHandshake(
   if (isClient) return mode === "closed" ? simulateClientHandshake(dialler, keys) : {};
   const tls = requestsTls || dialler.security.mode === "closed";
   if (!tls && mode !== "closed") return {};
-  if (!tls && dialler.security.follows === true) return null;
   const key = presentedKey(keys, dialler.security.keys[0]);
   if (key === undefined || mode === "open" || !dialler.security.keys.includes(key)) return null;
   return { ofDialler: { by: "cluster", key }, ofAcceptor: { by: "cluster", key } };

@@ -16,9 +16,9 @@ test("1.0.0-alpha.3 rejects a project file with on-ambiguity, and reads one that
   const oldPrograms = old.ok ? old.programs : skip(old.why);
   const cwd = mkdtempSync(join(tmpdir(), "ciruela-downgrade-"));
   onTestFinished(() => rmSync(cwd, { recursive: true }));
-  // `init` reads the whole file, and contacts no server.
+  // `init` reads the whole file, and needs no server.
   const init = (programs: string, name: string) =>
-    spawnSync(process.execPath, [join(programs, "cli/main.js"), "init", "--target", name, "web1"], {
+    spawnSync(process.execPath, [join(programs, "cli/main.js"), "init", "--target", name, "127.0.0.1:9"], {
       cwd,
       env: { HOME: cwd },
       encoding: "utf8",

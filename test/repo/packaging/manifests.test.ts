@@ -10,7 +10,7 @@ import { findPrivateKeys } from "../../../adapters/crypto/ssh-keys/private-keys.
 import { defineServerCommand } from "../../../adapters/daemon/config/command-line/server-options.ts";
 import { parseDirectoryFile } from "../../../adapters/daemon/config/directory-file.ts";
 import { parseServerFile } from "../../../adapters/daemon/config/server-file.ts";
-import { healthOf, statusPage } from "../../../kernel/server/monitoring/status/status.ts";
+import { healthOf } from "../../../kernel/server/monitoring/status/status.ts";
 import { findInvalidCommands } from "../docs/command-checker.ts";
 import { parseMarkdown } from "../docs/markdown-parser.ts";
 import { createRig } from "../../unit/kernel/node-rig.ts";
@@ -29,11 +29,18 @@ test("the Kubernetes manifests parse, and their names and ports are consistent w
   expect(set.spec.template.metadata.labels).toEqual(service.spec.selector);
   const host = `${service.metadata.name}.${service.metadata.namespace}.svc.cluster.local`;
   expect(configMap.data["peers.txt"]).toBe(`${host}\n`);
-  expect(statusPage(node, set.spec.template.metadata.annotations["prometheus.io/path"] ?? "")).not.toBeNull();
   const ports = server.ports?.map(({ containerPort }) => containerPort);
   expect(ports).toEqual(service.spec.ports.map(({ port }) => port));
   for (const { volumeMounts } of [server, ...spec.initContainers])
     for (const { name } of volumeMounts) expect(spec.volumes.map((volume) => volume.name)).toContain(name);
+});
+
+test("the Kubernetes pods are closed, and wait for the cluster key", () => {
+  const { configMap, set } = loadManifests();
+  const parsed = parseServerFile("server.yaml", Buffer.from(configMap.data["server.yaml"]));
+  expect(parsed).toMatchObject({ security: { mode: "closed" } });
+  const sources = set.spec.template.spec.volumes.flatMap(({ projected }) => projected?.sources ?? []);
+  expect(sources).toContainEqual({ secret: { name: "ciruela" } });
 });
 
 test("the init container gives the server the parent of each base directory, for its versions directory", () => {

@@ -95,7 +95,9 @@ export function createCommitCluster(
       const base = yield* readBaseVersion({ ...settings, entryPoints, deadlineMs });
       if (!base.ok) return failure(base.code, formatReadError(path, base, options.access.diagnostics));
       const scope = trustScopeOf(options, path);
-      const message = yield* locally(() => checkSignerOfRead(scope, base, loaded.value, reporter, true));
+      const message = yield* locally(() =>
+        checkSignerOfRead(scope, base, loaded.value, reporter, { ifRevoked: "defer" }),
+      );
       return message === null ? base : failure("not_signed", message);
     },
     *replace(next, replaced, replaceOptions, deadlineMs) {

@@ -41,6 +41,7 @@ export type CommandOutcome = {
 const AUTHENTICATION_ERRORS: readonly string[] = [
   "key_not_allowed",
   "other_cluster_key",
+  "unknown_cluster",
   "no_tls",
 ] satisfies ClientErrorCode[];
 /** Errors about conflicting deployments, which are printed instead of the failed upload's own summary. */

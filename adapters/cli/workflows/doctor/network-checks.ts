@@ -221,18 +221,14 @@ export function checkTls({ servers, up }: ClusterFacts, errors: readonly TrustEr
     findings.push(failure(plaintext, `${subjectOf(plaintext, "has", "have")} no cluster key`, copyKey));
   if (findings.length === 0 && !isTrusted) return skipped("no server responded");
   if (up.length === 0) return { findings, summary: "the cluster is closed, and its fingerprint is trusted" };
-  const exposed = up.filter(({ mode }) => mode === "open" || mode === "mixed");
+  // A server that reports no mode runs 0.6.12, which is always open.
+  const exposed = up.filter(({ mode }) => mode !== "closed");
   const fingerprints = groupsOf(up, ({ fingerprint }) => fingerprint).map(([fingerprint]) => fingerprint);
-  const hasKey = fingerprints.length > 0;
-  if (findings.length === 0 && up.every(({ mode }) => mode === null))
-    return skipped("the servers do not report their security mode");
-  if (findings.length === 0 && !hasKey)
-    return skipped("the cluster is open, so its traffic is not encrypted");
-  if (hasKey && exposed.length > 0)
+  if (exposed.length > 0)
     findings.push(
       (exposed.length < up.length ? failure : warning)(
         exposed,
-        `${subjectOf(exposed, "accepts", "accept")} unencrypted traffic, so anyone can read the deployed files`,
+        `${subjectOf(exposed, "accepts", "accept")} unencrypted traffic, so anyone who can connect can read the deployed files`,
         "give every server cluster.key, set mode: closed in server.yaml, and reload ciruela-server",
       ),
     );

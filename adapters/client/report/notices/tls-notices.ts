@@ -11,7 +11,7 @@ import { NO_KEY_CAUSE } from "./upload-messages.ts";
 
 export type TlsNoticeReason =
   | (keyof typeof WARNING_REASONS & ("new_cluster" | "outdated_fingerprint"))
-  | (keyof typeof COMMAND_REASONS & ("other_cluster_key" | "no_tls" | "key_not_allowed"));
+  | (keyof typeof COMMAND_REASONS & ("unknown_cluster" | "other_cluster_key" | "no_tls" | "key_not_allowed"));
 
 export type TlsNoticeMessage = {
   readonly reason: TlsNoticeReason;
@@ -32,6 +32,10 @@ export function formatTlsNotice(notice: TrustNotice, file: string | null): TlsNo
           : `the key cannot be saved (${notice.why}), so specify it with --cluster`;
       const message = `${name}: first connection to the cluster with the key ${notice.key}: verify this fingerprint with the cluster's operator; ${saveResult}`;
       return { reason: "new_cluster", message, host };
+    }
+    case "unknown_cluster": {
+      const message = `${name}: not trusted, because CI is set and the cluster's fingerprint is not pinned: verify it with the cluster's operator, and add the line \`cluster: ${notice.key}\` to the target in ciruela.yaml, or set CIRUELA_CLUSTER to it`;
+      return { reason: "unknown_cluster", message, host };
     }
     case "outdated_fingerprint": {
       const place = notice.origin === "project" ? "the project file" : "--cluster or CIRUELA_CLUSTER";

@@ -98,8 +98,8 @@ function planClusterKey(
       );
     return current.id;
   }
-  const savedMode = command.isForThisMachine ? readSavedMode(command.dbDir) : "new";
-  const hadKey = security.mode !== null || savedMode === "mixed" || savedMode === "closed";
+  const savedMode = command.isForThisMachine ? readSavedMode(command.dbDir) : "open";
+  const hadKey = [security.mode, savedMode].some((mode) => mode === "mixed" || mode === "closed");
   if (wanted === undefined && hadKey && existing.problems.length === 0)
     problems.push(
       fileProblem(
@@ -194,12 +194,12 @@ function planServerFile(planner: Planner): void {
     planner.files.push({ path, content });
     return;
   }
-  if (security.mode !== "closed")
+  if (security.mode === "open" || security.mode === "mixed")
     problems.push(
       fileProblem(
         path,
-        "has your own settings, and does not set mode: closed",
-        "move the file away, run this command again, and add your settings to the new file",
+        `sets mode: ${security.mode}, but this command creates a closed cluster`,
+        "change it to mode: closed",
       ),
     );
   const { keepVersions } = config.settings.everywhere;

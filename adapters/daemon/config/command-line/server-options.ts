@@ -214,7 +214,7 @@ export function defineServerCommand(
     )
     .option(
       "--mode <open>",
-      "disable encryption on a server that has had a cluster key; set the other modes in server.yaml",
+      "run without encryption, so that anyone who can connect can read the files; overrides mode in server.yaml",
       parseModeArgument,
     )
     .addOption(disableFeatureOption())

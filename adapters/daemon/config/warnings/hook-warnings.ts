@@ -3,7 +3,7 @@
  * installed later.
  */
 import { isAbsolute, join } from "node:path";
-import { type Hook, settingsOf } from "../../../../kernel/boundary/config.ts";
+import { type Hook, settingsOf, VERSION_DIRECTORY } from "../../../../kernel/boundary/config.ts";
 import { HOOK_EVENTS, type HookEvent } from "../../../../kernel/core/model/hook-events.ts";
 import { checkWorkingDirectory, checkExecutable } from "../../../process/spawn-errors.ts";
 import { type LoadedConfig, locateOption } from "../load-config.ts";
@@ -31,7 +31,8 @@ export function hookWarnings(
           : locateOption(locators, file, ["directories", key, at], [at]);
       warnings.set(`${position.line}:${what}`, { ...position, what, remedy });
     };
-    const { command, directory = null } = hook;
+    const { command } = hook;
+    const directory = hook.directory === VERSION_DIRECTORY ? null : (hook.directory ?? null);
     const unitError = checkSystemctl(hook);
     if (unitError !== null)
       warn(unitError, "without systemd, use an after hook instead", hook.units?.[0]?.verb);
@@ -45,6 +46,11 @@ export function hookWarnings(
     const subject = `${event} ${quoteForMessage(program)}`;
     if (SHELL_EXPANSION.test(program) && checkExecutable(program, directory ?? path) !== null)
       return warn(`${subject} cannot be started: ${NOT_EXPANDED_MESSAGE}`, "use an absolute path");
+    if (isMissingInEmptyDirectory(hook))
+      return warn(
+        `${subject} ${RELATIVE_PROGRAM}`,
+        "use an absolute path, or start it with {}/ to run a deployed program",
+      );
     if (
       directory === null &&
       program.includes("/") &&
@@ -62,6 +68,17 @@ export function hookWarnings(
   for (const [key, hooks] of [[null, settings.everywhere] as const, ...settings.directories])
     for (const event of HOOK_EVENTS) checkHook(key, event, hooks[event]);
   return [...warnings.values()];
+}
+
+const RELATIVE_PROGRAM = "cannot be started: it is a relative path, and hooks run in an empty directory";
+
+function isMissingInEmptyDirectory({ command: [program = ""], directory }: Hook): boolean {
+  return (
+    directory === undefined &&
+    program.includes("/") &&
+    !isAbsolute(program) &&
+    !program.includes(VERSION_DIRECTORY)
+  );
 }
 
 function checkSystemctl({ units: [first] = [] }: Hook): string | null {
@@ -99,6 +116,8 @@ export function findHookErrors(
           what: `hook-directory ${quoteForMessage(directory ?? "")} cannot be used: ${directoryError}`,
         },
       ];
+    if (isMissingInEmptyDirectory(hook))
+      return [{ option: event, what: `the ${event} hook ${quoteForMessage(program)} ${RELATIVE_PROGRAM}` }];
     const error = isDeployed(program) ? null : checkExecutable(program, directory);
     return error === null
       ? []

@@ -284,7 +284,7 @@ export const CLUSTER_CODES = {
 
 const UPGRADE_REMEDY = "upgrade every server, and give each the same policy in server.yaml";
 const COPY_KEY_REMEDY =
-  "copy cluster.key from this server, and check that the peer is not running with --mode open";
+  "copy cluster.key from this server, and check that the peer does not have mode: open or --mode open";
 const WEBSOCKET_LIMIT = [
   "WebSocket",
   "run fewer clients at that address, or raise --max-connections, of which an address gets an eighth",

@@ -105,7 +105,7 @@ function* attemptRelease(
     return refuse(place, { kind: "overtaken" });
   const refusal =
     checkFindings(run, place, examineVersion(plan.history, target, request.to)) ??
-    checkSigner(run, place, target);
+    (yield* checkSigner(run, place, target, { view, isGuarded: true }));
   if (refusal !== null) return refuse(place, refusal);
 
   const method = classifyRestore(plan.history, target, plan.job);

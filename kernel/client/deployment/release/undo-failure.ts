@@ -104,7 +104,7 @@ export function* undoFailedDeployment(
       continue;
     }
     if (step.kind !== "cancel") return step;
-    if (checkSigner(run, place, step.target) !== null) return { kind: "no_target" };
+    if ((yield* checkSigner(run, place, step.target)) !== null) return { kind: "no_target" };
     const time = yield* wallTime(run);
     const cause = hasFailedTest
       ? "test"

@@ -66,7 +66,8 @@ export function* replaceRollout(
   if (!run.approved.has(image)) {
     const [signer = UNKNOWN_SIGNER] = yield* command.host.identify(settings.place, [listed]);
     const version = { ...signer, image };
-    if (checkSigner(command, settings.place, version) !== null) return { kind: "untrusted", version };
+    const refusal = yield* checkSigner(command, settings.place, version);
+    if (refusal !== null) return refusal;
     run.approved.add(image);
   }
   if (base !== null && same !== null) {

@@ -183,7 +183,8 @@ function* advance(run: Deployment): UpdateRoutine<Progress> {
     return { kind: "wait", servers: [] };
   if (cause === null && !approved.has(image)) {
     const version = { ...(yield* run.command.host.identifyBase(settings.place, base)), image };
-    if (checkSigner(run.command, settings.place, version) !== null) return { kind: "untrusted", version };
+    const refusal = yield* checkSigner(run.command, settings.place, version);
+    if (refusal !== null) return refusal;
   }
   // `deployWithRetention` turns this into `resign_instead` for a rollback.
   if (cause === "block_size") return { kind: "block_size", blockBytes: base.index.blockBytes };
@@ -394,8 +395,8 @@ function* replaceMissingVersion(run: Deployment, missing: MissingBase): UpdateRo
     for (const notice of notices) notifyOnce(run, notice);
     if (cause !== null) return yield* replaceEverything(run);
     const [signer = UNKNOWN_SIGNER] = yield* command.host.identify(settings.place, [version]);
-    const signed = { ...signer, image };
-    if (checkSigner(command, settings.place, signed) !== null) return { kind: "untrusted", version: signed };
+    const refusal = yield* checkSigner(command, settings.place, { ...signer, image });
+    if (refusal !== null) return refusal;
     if (plan.addsAssets) notifyOnce(run, { kind: "interim_skipped" });
     const { entryPoints } = yield* targetOf(run);
     const replaced = { image: settings.job.oldImage, arriving: null, newest: version.timestamp, entryPoints };

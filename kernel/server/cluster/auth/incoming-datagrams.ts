@@ -18,7 +18,6 @@ import {
   decodeEnvelope,
   encodeEnvelope,
 } from "../../state/cluster/auth-envelope.ts";
-import { mayAcceptSealed } from "./mode-discovery.ts";
 import { recordPeerMode } from "./peer-modes.ts";
 import { recordRejectedDatagram, recordAuthenticatedDatagram } from "./key-problems.ts";
 import { hasAuthenticated } from "./authenticated-peers.ts";
@@ -73,10 +72,6 @@ export function authenticateDatagram(
     return null;
   }
   recordPeerMode(node, from, envelope.mode);
-  if (!mayAcceptSealed(node, from, envelope.mode)) {
-    refused.unproved += 1;
-    return null;
-  }
   recordAuthenticatedDatagram(node, from, seal, envelope.accepts);
   return envelope.packet.length === 0 ? null : envelope.packet;
 }

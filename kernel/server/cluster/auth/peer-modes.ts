@@ -11,7 +11,7 @@ import type { Address } from "../../../core/model/ids.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import { isJsonObject, parseJsonPage } from "../../../boundary/status/status-page-parser.ts";
 import { setProblem } from "../../state/monitoring/problems.ts";
-import type { KeyedMode, SecurityMode } from "../../../boundary/security-mode.ts";
+import type { SecurityMode } from "../../../boundary/security-mode.ts";
 import { summariseServers } from "../membership/format-server-list.ts";
 import type { PeerSecurityMode } from "../../state/cluster/auth.ts";
 import { requestPage } from "../../state/network-effects.ts";
@@ -27,7 +27,7 @@ const MISMATCH_TOLERANCE_MS = 86_400_000;
  */
 const MODE_TTL_MS = 3_600_000;
 /** Interval between requests for the security mode of a server whose mode is unknown or differs from ours. */
-export const MODE_QUERY_INTERVAL_MS = 10_000;
+const MODE_QUERY_INTERVAL_MS = 10_000;
 export const QUERIES_IN_FLIGHT_MAX = 8;
 
 /**
@@ -64,7 +64,7 @@ function touchPeerMode({ auth: { modes }, now }: NodeState, address: Address): P
  * Requests a server's security mode, unless it was requested within `intervalMs` or too many such requests are in
  * flight.
  */
-export function queryPeerMode(node: NodeState, address: Address, intervalMs: number): void {
+function queryPeerMode(node: NodeState, address: Address, intervalMs: number): void {
   const { auth } = node;
   const queriedAt = auth.modeQueriedAt.get(address);
   if (
@@ -77,18 +77,12 @@ export function queryPeerMode(node: NodeState, address: Address, intervalMs: num
   requestPage(node, { kind: "mode", address }, "/status/", { tls: true });
 }
 
-/** Records and returns the security mode shown on another server's status page. Returns null if the page shows none. */
-export function recordModeFromPage(
-  node: NodeState,
-  address: Address,
-  body: Uint8Array | null,
-): KeyedMode | null {
+/** Records the security mode shown on another server's status page. */
+export function recordModeFromPage(node: NodeState, address: Address, body: Uint8Array | null): void {
   node.auth.modeQueriesInFlight -= 1;
   const { run, security } = parseJsonPage(body) ?? {};
   const mode = isJsonObject(security) && run !== node.membership.incarnationId ? security["mode"] : null;
-  if (mode !== "mixed" && mode !== "closed") return null;
-  touchPeerMode(node, address).mode = mode;
-  return mode;
+  if (mode === "mixed" || mode === "closed") touchPeerMode(node, address).mode = mode;
 }
 
 /**

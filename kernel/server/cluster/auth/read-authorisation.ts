@@ -1,14 +1,20 @@
 /**
  * Access control for a closed cluster: decides what the other end of a connection may see.
  *
- * Servers of the cluster may see everything. A user may read a directory with one of its `download-keys` if those are
- * enforced, and otherwise with any key that may upload there. In open and mixed mode, everything is allowed.
+ * Servers of the cluster may see everything. A user may read a directory with one of its `download-keys` if it has any,
+ * and otherwise with any key that may upload there. A key that may only upload still sees what a deployment needs: the
+ * servers, and the live version's ID and record at a path that it names. In open and mixed mode, everything is allowed.
  */
-import { directoryAt, type DirectoryConfig } from "../../../boundary/config.ts";
+import { directoryAt, type DirectoryConfig, restrictsReads } from "../../../boundary/config.ts";
 import type { ConnId, VPath } from "../../../core/model/ids.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import { restrictTarget } from "./page-filter.ts";
-import { HISTORY_ROUTE, LOG_ROUTE, pathsNamedBy } from "../../../boundary/status/status-page-parser.ts";
+import {
+  HISTORY_ROUTE,
+  LOG_ROUTE,
+  NEWEST_ROUTE,
+  pathsNamedBy,
+} from "../../../boundary/status/status-page-parser.ts";
 import { DIAGNOSTICS_ROUTE } from "../../../boundary/status/diagnostics-page.ts";
 import { CONFIRMATION_ROUTE } from "../../../boundary/status/relay.ts";
 import { proofOf } from "../../../rpc/connections.ts";
@@ -68,25 +74,26 @@ export function authorisePageRequest(
   if (hasFullAccess(node, proof)) return target;
   const directories = directoriesOf(node);
   const readable = readableDirectories(node, proof);
+  const foreign = remoteReadable.filter((each) => !directories.some(({ key }) => key === each));
   if (PAGES_WITHOUT_PATHS.includes(target)) return mayConnect(node, proof) ? target : null;
-  // This page names no deployed path, so a user who may only deploy to a directory can check it too.
-  if (target === DIAGNOSTICS_ROUTE) {
-    const usable = directories.filter((each) => hasAnyKey(proof, usersOf(node, each)));
-    return restrictTarget(
-      target,
-      usable.map(({ key }) => key),
-    );
+  // These pages list no deployed path, so a user who may only deploy to a directory gets them too.
+  if (DEPLOYER_PAGES.includes(target) || target.startsWith(`${NEWEST_ROUTE}?`)) {
+    const usable = directories.filter((each) => hasAnyKey(proof, usersOf(node, each))).map(({ key }) => key);
+    return restrictTarget(target, [...usable, ...foreign]);
   }
+  // A confirmation needs to know which servers are down. The empty name matches no directory.
+  if (target === "/status/" && readable.length === 0 && mayConnect(node, proof))
+    return restrictTarget(target, [""]);
   if (OPERATOR_PAGES.includes(target) && readable.length > 0 && readable.length === directories.length)
     return target;
   const prefix = PER_PATH_PAGES.find((each) => target.startsWith(each));
-  if (prefix === undefined) {
-    const foreign = remoteReadable.filter((each) => !directories.some(({ key }) => key === each));
-    return restrictTarget(target, [...readable, ...foreign]);
-  }
+  if (prefix === undefined) return restrictTarget(target, [...readable, ...foreign]);
   const paths = pathsNamedBy(target.slice(prefix.length - 1));
-  return paths.length > 0 && paths.every((path) => mayRead(node, proof, path)) ? target : null;
+  const isAllowed = (path: VPath): boolean =>
+    mayRead(node, proof, path) || (prefix === CONFIRMATION_ROUTE && mayUploadTo(node, proof, path));
+  return paths.length > 0 && paths.every(isAllowed) ? target : null;
 }
+const DEPLOYER_PAGES = [DIAGNOSTICS_ROUTE, "/configs/", "/cluster/configs/"];
 const PER_PATH_PAGES = ["/list-dir/", HISTORY_ROUTE, LOG_ROUTE, CONFIRMATION_ROUTE];
 const PAGES_WITHOUT_PATHS = ["/", "/peers/", "/livez", "/readyz", "/caught-up"];
 /**
@@ -140,9 +147,9 @@ function masterKeysOf(node: NodeState): readonly PublicKey[] {
 const MASTER = null; // the `name` of an expiring key that applies to all directories
 
 function readersOf(node: NodeState, directory: DirectoryConfig): readonly PublicKey[] {
-  const { key, downloadKeys = [] } = directory;
-  const isEnforced = node.config.settings.enforceDownloadKeys.includes(key);
-  return isEnforced ? validKeys(node, downloadKeys) : uploadersOf(node, directory);
+  return restrictsReads(node.config.settings, directory)
+    ? validKeys(node, directory.downloadKeys ?? [])
+    : uploadersOf(node, directory);
 }
 
 /** Returns the keys in the named key files, excluding those that have expired or been retired. */

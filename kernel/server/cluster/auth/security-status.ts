@@ -14,7 +14,6 @@ import { hasRevertedToPlaintext } from "./key-problems.ts";
 
 export type SecurityPage = {
   readonly mode: SecurityMode;
-  readonly follows: boolean;
   readonly keys: readonly KeyId[];
   readonly servers: readonly ServerKeys[];
   readonly next_step: string | null;
@@ -35,13 +34,12 @@ const ID_DIGITS = 8;
 
 /** Returns the `security` field of the status page. */
 export function securityPage(node: NodeState): SecurityPage {
-  const { mode, keys, follows = false } = node.config.security;
+  const { mode, keys } = node.config.security;
   const datagrams_refused = { ...node.auth.refused };
-  if (mode === "open") return { mode, follows, keys, servers: [], next_step: null, datagrams_refused };
+  if (mode === "open") return { mode, keys, servers: [], next_step: null, datagrams_refused };
   const servers = otherPeerEntries(node);
   return {
     mode,
-    follows,
     keys,
     servers: servers.slice(0, SERVERS_MAX).map((entry) => serverKeysOf(node, entry)),
     next_step: nextStep(node, servers),

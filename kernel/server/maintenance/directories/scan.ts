@@ -115,7 +115,7 @@ export function finishStartup(node: NodeState): void {
   scheduleSweep(node.runtime, node.now.mono);
   logProblemChanges(node); // log startup problems before `recovered`
   logEvent(node, "recovered", { images: node.catalog.images, downloads: node.downloads.running.size });
-  if (node.auth.quiet === null) node.effects.push({ kind: "ready" }); // a new server first queries its peers
+  node.effects.push({ kind: "ready" });
   if (wanted !== null) applyDirectories(node, wanted); // apply a reload that arrived during startup
 }
 

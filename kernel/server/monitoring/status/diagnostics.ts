@@ -1,5 +1,11 @@
 /** Builds the `/diagnostics/` page: the parts of this server's configuration and state that `ciruela doctor` compares. */
-import { directoryAt, type DirectoryConfig, settingsOf } from "../../../boundary/config.ts";
+import {
+  directoryAt,
+  type DirectoryConfig,
+  restrictsReads,
+  runsHooksInVersion,
+  settingsOf,
+} from "../../../boundary/config.ts";
 import {
   type Diagnostics,
   type DirectoryDiagnostics,
@@ -74,13 +80,14 @@ function describeDirectory(node: NodeState, directory: DirectoryConfig): Directo
       "required-signatures": `${own.requiredSignatures ?? 1}`,
       environment: own.environment ?? NOT_SET,
       "allow-delete": `${own.allowDelete ?? NOT_SET}`,
-      "enforce-download-keys": `${settings.enforceDownloadKeys.includes(key)}`,
+      "enforce-download-keys": `${restrictsReads(settings, directory)}`,
       // A hook's arguments may contain secrets, so the page shows only whether there is one.
       ...byHookEvent((event) => (own[event] === null ? NOT_SET : "set")),
     },
     deploy_keys: [...deployKeys].toSorted(compareText),
     ...(retiredKeys.length === 0 ? {} : { retired_keys: retiredKeys.toSorted(compareText) }),
     ...(names.length === 0 ? {} : { self_approving_names: names }),
+    ...(runsHooksInVersion(own) && { hooks_in_version: true }),
     free_bytes: volume === undefined || volume.totalBytes === 0 ? null : volume.freeBytes,
     // `space.fullRoots` omits a full disk while the server is still deleting kept versions from it.
     is_full: [volume, volumes.get(null)].some((each) => each !== undefined && isBelowReserve(each)),

@@ -36,8 +36,7 @@ import { setProblem } from "../../state/monitoring/problems.ts";
 import { validateUpload, receiveUpload } from "../admission/admission.ts";
 import type { Upload } from "../../state/replication/admission.ts";
 import { isInKeepList, namesKeptWithOffers } from "../../state/maintenance/retention.ts";
-import { proofOf, connSupports } from "../../../rpc/connections.ts";
-import { mayAcceptPeerUpdates } from "../../cluster/auth/mode-discovery.ts";
+import { connSupports } from "../../../rpc/connections.ts";
 import type { Notification } from "../../../core/wire/messages/message-types.ts";
 import type { Listing } from "../../../core/wire/signed-state.ts";
 import { compareListings, type ListingDecision } from "../../../reconciliation/compare-listing.ts";
@@ -104,7 +103,6 @@ export function queueAnnouncedVersion(
 ): void {
   const address = peerAddressOf(node, conn);
   if (address === null || !connSupports(node.connections, conn, "follow")) return;
-  if (proofOf(node.connections, conn)?.by === "cluster" && !mayAcceptPeerUpdates(node, address)) return;
   receivePeerRecords(node, address, records);
   const version = { timestamp, image, signatures, ...(hasLargeBlocks && { hasLargeBlocks }) };
   const isSame = (each: Upload | PeerOffer): boolean =>

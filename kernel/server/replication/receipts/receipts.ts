@@ -12,9 +12,9 @@ import {
   lastUploadTimestamp,
   receiptRecipients,
 } from "../../state/replication/receipts.ts";
-import { connSupports, proofOf } from "../../../rpc/connections.ts";
+import { connSupports } from "../../../rpc/connections.ts";
 import type { NodeState } from "../../state/node-state.ts";
-import { mayRead, mayRevealPath } from "../../cluster/auth/read-authorisation.ts";
+import { mayRevealPath } from "../../cluster/auth/read-authorisation.ts";
 import type { Notification } from "../../../core/wire/messages/message-types.ts";
 import type { GossipMessage } from "../../../core/wire/packets/packet-codec.ts";
 import { sendNotification } from "../../state/network-effects.ts";
@@ -119,9 +119,7 @@ export function sendReceipts(
   };
   for (const conn of receiptRecipients(node.receipts, path, image)) {
     const counted = count !== undefined && connSupports(node.connections, conn, "small-changes") && { count };
-    const mayConfirm =
-      connSupports(node.connections, conn, "multiplex") &&
-      mayRead(node, proofOf(node.connections, conn), path);
+    const mayConfirm = connSupports(node.connections, conn, "multiplex");
     const confirmed = isConfirmed === true && mayConfirm && ({ isConfirmed } as const);
     notifyClient(node, conn, { type: "ReceivedImage", ...receipt, ...counted, ...confirmed }, hooks);
   }

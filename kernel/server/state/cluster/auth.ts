@@ -42,10 +42,6 @@ export type AuthState = {
   /** True if every name in the peer list has resolved to an address. */
   isPeerListResolved: boolean;
   unresolvedPeerNames: readonly string[];
-  /**
-   * Set while a new server must send no plaintext. `until` is the end of that period, which starts after the disk scan.
-   */
-  quiet: { until: MonoMs | null } | null;
   /** The number of responses that we may still send to unlisted addresses in this gossip round. */
   unlistedBudget: number;
   readonly refused: {
@@ -97,7 +93,7 @@ export type RejectedPeer = {
 /** Maximum number of responses to unlisted addresses per gossip round, because source addresses can be forged. */
 export const UNLISTED_RESPONSES_MAX = 64;
 
-export function createAuthState({ keys, follows }: Security): AuthState {
+export function createAuthState({ keys }: Security): AuthState {
   return {
     keys: { master: [], named: new Map(), ending: [] },
     accepts: shortKeyIds(keys),
@@ -111,7 +107,6 @@ export function createAuthState({ keys, follows }: Security): AuthState {
     modeQueriesInFlight: 0,
     isPeerListResolved: false,
     unresolvedPeerNames: [],
-    quiet: follows === true ? { until: null } : null,
     unlistedBudget: UNLISTED_RESPONSES_MAX,
     refused: { plain: 0, unproved: 0, repeated: 0, misdirected: 0, unopened: 0 },
   };

@@ -154,7 +154,7 @@ export const CLUSTER_FEATURES: FeatureTable = {
     settings: ({ pick }) => pick("", "beside=2"),
     setup: ({ server, pick }) => [
       `secure * ${pick("closed", "closed", "mixed")} keys=K1`,
-      pick("", "", `secure ${server} mixed keys=K1 follows=yes`),
+      pick("", "", `secure ${server} mixed keys=K1`),
     ],
     operations: [
       upload,

@@ -14,7 +14,7 @@ let rig: ClusterRig;
 beforeAll(async () => {
   await build();
   rig = await ClusterRig.create("127.0.185");
-  for (const each of [1, 2, 3]) {
+  for (const each of [1, 3]) {
     rig.configure(each, each === 1 ? [1, 2] : [1, each]);
     configureClosedMode(rig.configOf(each));
     if (each > 1) rmSync(join(rig.configOf(each), "server.yaml"));
@@ -45,23 +45,10 @@ async function collectPlaintextResponses(server: number, path: string): Promise<
   return responses;
 }
 
-test("a new server that no peer lists switches to closed mode before it serves its first request", async () => {
+test("a new server that no peer lists is closed from its first request", async () => {
   const [responses] = await Promise.all([collectPlaintextResponses(3, "/configs/"), rig.start(3)]);
   expect([...responses]).toEqual([
     "426 This cluster requires HTTPS. Use https:// with the same host and port.",
   ]);
   await rig.stop(3);
-});
-
-test("a new server that restarts while its closed peers are down adopts closed mode later and keeps it", async () => {
-  await rig.stop(1);
-  await rig.start(2);
-  await rig.stop(2, "SIGKILL");
-  await rig.start(2);
-  expect(await rig.page(2)).toMatchObject({ security: { mode: "mixed", follows: true } });
-  const [responses] = await Promise.all([collectPlaintextResponses(2, "/base-dirs/"), rig.start(1)]);
-  expect([...responses].filter((each) => !/^426 |^200 \{\}$|"num_subdirs":0/.test(each))).toEqual([]);
-  await Promise.all([rig.stop(1), rig.stop(2, "SIGKILL")]);
-  await rig.start(2);
-  expect(await rig.page(2)).toMatchObject({ security: { mode: "closed", follows: false } });
 });

@@ -31,7 +31,7 @@ import { TEST_TIMEOUT_MS, WAIT_TIMEOUT_MS, withGrowingPeriod } from "../../../su
 const root = mkdtempSync(join(tmpdir(), "ciruela-hooks-"));
 const pathOf = (name: string): string => join(root, name);
 const KILL_GRACE_MS = 300;
-const hooks = createHookRunner(KILL_GRACE_MS);
+const hooks = createHookRunner(join(root, "runs"), KILL_GRACE_MS);
 beforeAll(() => {
   for (const directory of ["version", "empty"]) mkdirSync(pathOf(directory));
   symlinkSync("loop", pathOf("loop"));
@@ -116,7 +116,9 @@ test("a hook runs an installed program rather than an uploaded file of the same 
   writeScript("version/own-check");
   const before = process.env["PATH"];
   process.env["PATH"] = `.::${before}`;
-  const outcomes = await Promise.all([run(["true"]), run(["sh", "-c", "env true"]), run(["own-check"])]);
+  const outcomes = await Promise.all(
+    [["true"], ["sh", "-c", "env true"], ["own-check"]].map((each) => run(each, { directory: "{}" })),
+  );
   process.env["PATH"] = before;
   expect(outcomes).toEqual([OK, OK, OK]);
 });
@@ -189,7 +191,7 @@ test("kills all processes of a timed-out command, including those that ignore SI
   await until(() => !isRunning());
 });
 
-test("a hook runs in the uploaded tree by default, and still receives that tree's path when hook-directory is set", async () => {
+test("a hook runs in the directory of hook-directory, and receives the path of the uploaded tree", async () => {
   const program = writeScript("where", `pwd; echo "$CIRUELA_DIR $1"`);
   const lines = async (overrides: Partial<Hook>) => {
     const out = pathOf("out");
@@ -198,8 +200,15 @@ test("a hook runs in the uploaded tree by default, and still receives that tree'
     return readFileSync(out, "utf8").trim().split("\n");
   };
   const version = pathOf("version");
-  expect(await lines({})).toEqual([version, `${version} ${version}`]);
+  expect(await lines({ directory: "{}" })).toEqual([version, `${version} ${version}`]);
   expect(await lines({ directory: pathOf("empty") })).toEqual([pathOf("empty"), `${version} ${version}`]);
+});
+
+test("by default, each hook runs in an empty directory, which is removed afterwards", async () => {
+  const first = await run(["sh", "-c", "touch left-over; pwd"]);
+  expect(first.output).toContain(pathOf("runs"));
+  expect(await run(["ls", "-A"])).toEqual(OK);
+  await until(() => !existsSync(first.output.trim()));
 });
 
 /** Runs a request with a stand-in for `systemctl`. The system tests use the real one. */

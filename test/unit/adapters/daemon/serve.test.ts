@@ -34,7 +34,6 @@ const createFakeConfig = (poll: () => ConfigChanges): LiveConfig => ({
   watchedDirectories: () => [],
   roots: () => [],
   hookErrors: () => [],
-  adoptMode: () => [],
   onDatabaseLocked: () => {},
 });
 

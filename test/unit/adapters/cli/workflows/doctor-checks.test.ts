@@ -41,7 +41,7 @@ function createServers(faults: readonly Fault[] = []): readonly ExaminedServer[]
     const diagnostics = parseDiagnostics({
       hostname: name,
       machine_id: `${n}`,
-      mode: "open",
+      mode: "closed",
       now: 0,
       peers: [1, 2, 3].flatMap((peer) =>
         peer === n
@@ -62,6 +62,7 @@ function createServers(faults: readonly Fault[] = []): readonly ExaminedServer[]
       name,
       survey,
       isUp: true,
+      mode: "closed",
       status,
       diagnostics,
       peers: diagnostics?.peers,
@@ -530,4 +531,17 @@ test("a server that has missed a key rotation is not blamed on a firewall", () =
   expect(new Set(checksOf({ [`key of ${addressOf(1)}`]: what, [`key of ${addressOf(2)}`]: what }))).toEqual(
     new Set(["tls"]),
   );
+});
+
+test.each(["open", "mixed", null])("warns about servers whose mode is %s", (mode) => {
+  const up = createServers().map((each) => ({ ...each, mode }));
+  expect(findingsOf(up)).toEqual([
+    expect.stringMatching(/^warning tls web1, web2 and web3 accept unencrypted/),
+  ]);
+});
+
+test("names `hook-directory: none`", () => {
+  expect(findingsOf(createServers([{ directory: { hooks_in_version: true } }]))).toEqual([
+    expect.stringMatching(/^warning hooks web1 runs hooks inside the deployed files.*hook-directory: none/),
+  ]);
 });

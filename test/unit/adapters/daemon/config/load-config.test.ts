@@ -88,12 +88,12 @@ test("warns when enforce-download-keys names a missing base directory, or downlo
     "keys/ci.key": KEY_1,
     "peers.txt": "",
   });
-  expect(read()).toEqual({ ok: true, problems: [], warnings: [] });
+  expect(read().warnings).toHaveLength(1);
   write({ "server.yaml": "enforce-download-keys: [a, b]\n" });
   const { warnings } = read();
   expect(warnings.map((each) => each.replace(/: put.*/, ""))).toEqual([
-    'configs/a.yaml:4:25: key "gone" in download-keys not found',
     'server.yaml:1:28: enforce-download-keys lists "b", which is not a base directory on this server: use the name of a file in configs/ without the .yaml extension',
+    'configs/a.yaml:4:25: key "gone" in download-keys not found',
   ]);
   const result = loadConfigDirectory(directory, join(base, "db"));
   expect(result).toMatchObject({

@@ -70,7 +70,13 @@ function runCheckConfig(): { readonly starts: boolean; readonly text: string } {
 function startPolling() {
   const read = loadConfigDirectory(configDirectory, db);
   if (!read.ok) throw new Error("the initial configuration must be valid");
-  const sources = { path: configDirectory, db, options: read.security, isForcedOpen: false };
+  const sources = {
+    path: configDirectory,
+    db,
+    options: read.security,
+    isForcedOpen: false,
+    host: "127.0.0.1",
+  };
   const security = createLiveSecurity({ ...sources, keyring: createKeyring(), wall: Date.now });
   const live = createLiveConfig({ path: configDirectory, db, start: read.config, host: "::", security });
   return () => {
@@ -180,11 +186,7 @@ test.each<[string, string, RegExp]>([
   ["server.yaml", "check: [false]", /`false` runs/],
   ["server.yaml", "check: /does/not/exist", /cannot be started: there is no such file/],
   ["server.yaml", "check: ~/bin/check", /~ and variables are not expanded/],
-  [
-    "server.yaml",
-    "check: ./master.key",
-    /runs from the deployed files, not from the configuration directory/,
-  ],
+  ["server.yaml", "check: ./master.key", /relative path, and hooks run in an empty directory/],
   ["server.yaml", "zone: none", /1:7: zone is not disabled[^]*\nzone none\n/],
   ["server.yaml", "zone: north", REPORTED_VALID],
   ["server.yaml", "hook-directory: off", /hook-directory is not disabled.*set it to none/],
@@ -265,7 +267,7 @@ test("--check-config reports an error in configs/site.yaml without also blaming 
 });
 
 test("--check-config warns that a hook running in the uploaded tree gives uploaders the server's privileges", () => {
-  write("server.yaml", "after: /bin/true\n");
+  write("server.yaml", "after: /bin/true\nhook-directory: none\n");
   expect(runCheckConfig().text).toMatch(/anyone who can deploy gains the server's privileges[^]*: sound \(/);
   write("server.yaml", `after: /bin/true\nhook-directory: ${db}\n`);
   expect(runCheckConfig().text).not.toContain("anyone who can deploy");

@@ -90,13 +90,7 @@ test.each([
 });
 
 test.each([
-  ["zone: a\nmode: tls\n", 2, 'mode is "tls"', "use mixed or closed"],
-  [
-    "mode: open\n",
-    1,
-    'mode is "open"',
-    "remove the line; to disable encryption on a server that had a cluster key, start it with --mode open",
-  ],
+  ["zone: a\nmode: tls\n", 2, 'mode is "tls"', "use closed, mixed or open"],
   ["tls-certificate: a.pem\n", 1, "tls-certificate is set without tls-key", "add tls-key: FILE"],
   ["\ntls-key: a.pem\n", 2, "tls-key is set without tls-certificate", "add tls-certificate: FILE"],
 ])(
@@ -151,7 +145,7 @@ directories:
   expect(parsed.ok && [...parsed.settings.directories].map(([, { check }]) => check)).toEqual([
     { command: ["/bin/site"], timeoutMs: 5_000, directory: "/etc/ciruela/empty" },
     { command: ["/bin/rates"], timeoutMs: 6_000, directory: "/srv/empty" },
-    { command: ["/bin/search"], timeoutMs: 5_000 },
+    { command: ["/bin/search"], timeoutMs: 5_000, directory: "{}" },
   ]);
 });
 

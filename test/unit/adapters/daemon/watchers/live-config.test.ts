@@ -40,7 +40,13 @@ beforeEach(() => {
   const read = loadConfigDirectory(configDirectory, db);
   if (!read.ok) throw new Error("the initial configuration must be valid");
   keyring = createKeyring();
-  const sources = { path: configDirectory, db, options: read.security, isForcedOpen: false };
+  const sources = {
+    path: configDirectory,
+    db,
+    options: read.security,
+    isForcedOpen: false,
+    host: "127.0.0.1",
+  };
   const security = createLiveSecurity({ ...sources, keyring, wall: Date.now });
   live = createLiveConfig({ path: configDirectory, db, start: read.config, host: "0.0.0.0", security });
   expect(summarise(live.poll(log))).toEqual(["keys_changed", "peers n1"]);
@@ -145,9 +151,8 @@ test("`mode: closed` without a cluster key fails the reload, and needs another r
     "security_changed",
     expect.stringMatching(/^configuration: .*fixed, but not reloaded yet: send SIGHUP/),
   ]);
-  expect(keyring.now().mode).toBe("mixed");
-  expect(summarise(live.reload(log))).toEqual(["config_changed", "security_changed", "configuration: sound"]);
   expect(keyring.now().mode).toBe("closed");
+  expect(summarise(live.reload(log))).toEqual(["config_changed", "configuration: sound"]);
   rmSync(join(configDirectory, "cluster.key"));
   rmSync(join(configDirectory, "server.yaml"));
 });

@@ -52,11 +52,16 @@ type StartResult = {
 };
 
 /** Mimics server startup, which claims the database only if the configuration has no errors. */
-function start(options: Partial<SecurityOptions> = {}, isForcedOpen = false): StartResult {
+function start(
+  options: Partial<SecurityOptions> = {},
+  isForcedOpen = false,
+  host = "127.0.0.1",
+): StartResult {
   const sources = {
     path: configDirectory,
     options: { ...DEFAULT_SECURITY_OPTIONS, ...options },
     isForcedOpen,
+    host,
   };
   const found = loadSecurity({ ...sources, wall: Date.now() }, readSavedMode(db));
   const keyring = createKeyring(toCredentials(found));
@@ -67,8 +72,8 @@ function start(options: Partial<SecurityOptions> = {}, isForcedOpen = false): St
 }
 
 /** Returns the mode that the server starts in, or the error that prevents it from starting. */
-function startupMode(options: Partial<SecurityOptions> = {}, isOpened = false): string {
-  const { problems, keyring } = start(options, isOpened);
+function startupMode(options: Partial<SecurityOptions> = {}, isOpened = false, host?: string): string {
+  const { problems, keyring } = start(options, isOpened, host);
   return problems[0]?.replace(`${configDirectory}/`, "") ?? keyring.now().mode;
 }
 
@@ -84,57 +89,41 @@ function poll(live: LiveSecurity): readonly string[] {
     );
 }
 
-describe("security mode of a new server", () => {
-  const isFollowing = (options: Partial<SecurityOptions> = {}): boolean =>
-    start(options).keyring.now().follows === true;
-  const storeImage = (): unknown => mkdirSync(join(db, "indexes/ab"), { recursive: true });
-
-  test.each(["closed", "mixed"] as const)(
-    "a new server keeps adopting the cluster's security mode, even across a restart, until it permanently settles on %s",
-    (mode) => {
-      write("cluster.key", keyOne);
-      expect(isFollowing()).toBe(true);
-      expect(readFileSync(join(db, "mode"), "utf8")).toBe("mixed\n"); // the value that older releases understand
-      storeImage();
-      const { live, keyring } = start();
-      poll(live);
-      expect(keyring.now().follows).toBe(true);
-      expect(live.adoptMode(mode, log)).toEqual([
-        { kind: "security_changed", security: { mode, keys: [idOne] } },
-      ]);
-      expect([poll(live), live.adoptMode("closed", log)]).toEqual([[], []]);
-      expect([startupMode(), isFollowing()]).toEqual([mode, false]);
-    },
-  );
-
-  test("a new server adopts the cluster's security mode when cluster.key appears while it is running", () => {
-    const { live, keyring } = start();
-    write("cluster.key", keyOne);
-    poll(live);
-    expect([keyring.now().follows, isFollowing()]).toEqual([true, true]);
-  });
-
-  test("a server does not adopt the cluster's security mode if it already has images or the operator has set a mode", () => {
-    write("cluster.key", keyOne);
-    expect([isFollowing(), isFollowing({ mode: "mixed" }), isFollowing()]).toEqual([true, false, false]);
-    rmSync(join(db, "mode"));
-    storeImage();
-    expect([startupMode(), isFollowing()]).toEqual(["mixed", false]);
-  });
-});
-
 describe("security mode at startup", () => {
-  test("starts in open mode without a cluster key, and writes no mode file", () => {
-    expect(startupMode()).toBe("open");
+  test.each(["127.0.0.1", "127.8.9.1", "::1"])("starts in open mode without a cluster key on %s", (host) => {
+    expect(startupMode({}, false, host)).toBe("open");
     expect(existsSync(join(db, "mode"))).toBe(false);
   });
 
-  test("starts in mixed mode with a key, and refuses to start if the key file later disappears", () => {
+  test.each(["0.0.0.0", "::", "10.0.0.1"])(
+    "starts without a cluster key on %s only if the mode is stated",
+    (host) => {
+      expect(startupMode({}, false, host)).toMatch(
+        /no such file, so anyone .*`ciruela-server init`.*mode: open/,
+      );
+      expect([startupMode({ mode: "open" }, false, host), startupMode({}, true, host)]).toEqual([
+        "open",
+        "open",
+      ]);
+    },
+  );
+
+  test("does not close a mixed server by itself, also if that mode was provisional", () => {
     write("cluster.key", keyOne);
-    expect(startupMode()).toBe("mixed");
+    writeFileSync(join(db, "mode"), "mixed\n");
+    writeFileSync(join(db, "follows"), "");
+    expect(startupMode()).toMatch(
+      /mode is not set, and this server was last in mixed mode: .*closed, or mode: mixed/,
+    );
+    expect(startupMode({ mode: "mixed" })).toBe("mixed");
+  });
+
+  test("starts in closed mode with a key, and refuses to start if the key file later disappears", () => {
+    write("cluster.key", keyOne);
+    expect(startupMode()).toBe("closed");
     rmSync(join(configDirectory, "cluster.key"));
     expect(startupMode()).toMatch(
-      /^cluster\.key:1:1: no such file, but this server was last in mixed mode: .*--mode open/,
+      /^cluster\.key:1:1: no such file, but this server was last in closed mode: .*mode: open/,
     );
     expect(startupMode({ mode: "closed" })).toMatch(/^cluster\.key:1:1: no such file/);
     expect(startupMode({}, true)).toBe("open");
@@ -146,12 +135,11 @@ describe("security mode at startup", () => {
     expect(startupMode({ mode: "closed" })).toBe("closed");
     expect(startupMode()).toBe("closed");
     expect(startupMode({ mode: "mixed" })).toBe("mixed");
-    expect(startupMode()).toBe("mixed");
   });
 
   test("a server refuses to start when a security mode is set without a cluster key, or when cluster.key is invalid", () => {
     expect(startupMode({ mode: "mixed" })).toMatch(
-      /^cluster\.key:1:1: .*server\.yaml sets mode: mixed: generate a cluster key/,
+      /^cluster\.key:1:1: .*server\.yaml sets mode: mixed: copy the key/,
     );
     write("cluster.key", `${keyOne}secret\n`);
     expect(startupMode()).toMatch(/^cluster\.key:2:1: not a cluster key/);
@@ -165,7 +153,7 @@ describe("security mode at startup", () => {
     );
     write("cluster.key", keyOne);
     expect(startupMode()).toMatch(
-      /^server\.yaml:1:1: mode is not set, .*: add the line mode: mixed or mode: closed$/,
+      /^server\.yaml:1:1: mode is not set, .*: add the line mode: closed, or mode: mixed/,
     );
     expect(startupMode({ mode: "closed" })).toBe("closed");
     expect(readFileSync(join(db, "mode"), "utf8")).toBe("closed\n");
@@ -179,6 +167,7 @@ describe("security mode at startup", () => {
       path: configDirectory,
       options: DEFAULT_SECURITY_OPTIONS,
       isForcedOpen: true,
+      host: "127.0.0.1",
       db,
       keyring: createKeyring(),
       wall: Date.now,
@@ -190,19 +179,19 @@ describe("security mode at startup", () => {
 });
 
 describe("cluster keys of a running server", () => {
-  test("a running server switches to mixed mode when cluster.key first appears, and applies each step of a key rotation", () => {
+  test("a running server switches to closed mode when cluster.key first appears, and applies each step of a key rotation", () => {
     const { keyring, live } = start();
     expect(poll(live)).toEqual([]);
     write("cluster.key", keyOne);
-    expect(poll(live)).toEqual([`mixed ${idOne}`]);
-    expect(readFileSync(join(db, "mode"), "utf8")).toBe("mixed\n");
+    expect(poll(live)).toEqual([`closed ${idOne}`]);
+    expect(readFileSync(join(db, "mode"), "utf8")).toBe("closed\n");
     for (const [text, ids] of [
       [keyOne + keyTwo, [idOne, idTwo]],
       [keyTwo + keyOne, [idTwo, idOne]],
       [keyTwo, [idTwo]],
     ] as const) {
       write("cluster.key", text);
-      expect(poll(live)).toEqual([`mixed ${ids.join(" ")}`]);
+      expect(poll(live)).toEqual([`closed ${ids.join(" ")}`]);
       expect(keyring.now().keys.map(({ id }) => id)).toEqual(ids);
       expect(poll(live)).toEqual([]);
     }
@@ -229,7 +218,7 @@ describe("cluster keys of a running server", () => {
     write("cluster.key", keyOne);
     chmodSync(join(configDirectory, "cluster.key"), 0o644);
     const { keyring, live } = start();
-    expect(keyring.now().mode).toBe("mixed");
+    expect(keyring.now().mode).toBe("closed");
     expect(poll(live)).toEqual([
       expect.stringMatching(/^cluster key: .*other users .*: run chmod o= .*cluster\.key;/),
     ]);
@@ -239,7 +228,7 @@ describe("cluster keys of a running server", () => {
 
   test("a reload applies the `mode` option, and the server stays in closed mode when the option is removed", () => {
     write("cluster.key", keyOne);
-    const { live } = start();
+    const { live } = start({ mode: "open" });
     const reload = (options: Partial<SecurityOptions>): readonly string[] => {
       expect(live.problemsOf({ ...DEFAULT_SECURITY_OPTIONS, ...options })).toEqual([]);
       live.replace({ ...DEFAULT_SECURITY_OPTIONS, ...options });
@@ -249,6 +238,8 @@ describe("cluster keys of a running server", () => {
     expect(reload({})).toEqual([]);
     expect(readSavedMode(db)).toBe("closed");
     expect(reload({ mode: "mixed" })).toEqual([`mixed ${idOne}`]);
+    expect(live.problemsOf(DEFAULT_SECURITY_OPTIONS)).toHaveLength(1);
+    expect(reload({ mode: "open" })).toEqual(["open "]);
   });
 });
 
@@ -390,7 +381,7 @@ describe("the operator's TLS certificate", () => {
       const startAndPoll = (): readonly string[] => {
         const { problems, keyring, live } = start(options);
         expect(problems).toEqual([]);
-        expect(keyring.now()).toMatchObject({ mode: "mixed", certificate: null });
+        expect(keyring.now()).toMatchObject({ mode: "closed", certificate: null });
         return poll(live);
       };
       write(file, text);

@@ -132,7 +132,7 @@ function changeConfigFile(file: string, text: string, trigger: "poll" | "reload"
   write("cluster.key", formatClusterKey());
   const read = loadConfigDirectory(home, db);
   if (!read.ok) throw new Error("the initial configuration must be valid");
-  const sources = { path: home, options: read.security, isForcedOpen: false };
+  const sources = { path: home, options: read.security, isForcedOpen: false, host: "127.0.0.1" };
   const keyring = createKeyring(toCredentials(loadSecurity({ ...sources, wall: Date.now() }, "open")));
   const security = createLiveSecurity({ ...sources, db, keyring, wall: Date.now });
   const live: LiveConfig = createLiveConfig({

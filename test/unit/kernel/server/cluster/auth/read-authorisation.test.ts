@@ -71,10 +71,9 @@ function serverWithKeys(mode: SecurityMode = "closed"): Rig {
   const directories = [
     directoryOf("other"),
     directoryOf("secret", { uploadKeys: ["team"], downloadKeys: ["readers"] }),
-    directoryOf("site", { uploadKeys: ["team"], downloadKeys: ["readers"] }),
+    directoryOf("site", { uploadKeys: ["team"] }),
   ];
-  const settings = { ...DEFAULT_SETTINGS, enforceDownloadKeys: ["secret"] };
-  rig.feed({ kind: "config_changed", directories, settings });
+  rig.feed({ kind: "config_changed", directories, settings: DEFAULT_SETTINGS });
   rig.feed({ kind: "security_changed", security: { mode, keys: [CLUSTER] } });
   return rig;
 }
@@ -156,7 +155,9 @@ test("filters server-wide pages down to the directories that the user may read",
   const survey = ["/status/", "/peers/", "/configs/", "/downloading/", "/base-dirs/", "/cluster/configs/"];
   for (const target of survey) {
     expect(page(userProof(TEAM), target)).not.toBeNull();
-    expect(JSON.stringify(page(userProof(TEAM), target))).not.toMatch(/secret|other[^_]/);
+    // A deployer may see the settings of its directories.
+    const hidden = target.endsWith("/configs/") ? /other[^_]/ : /secret|other[^_]/;
+    expect(JSON.stringify(page(userProof(TEAM), target))).not.toMatch(hidden);
     expect(page(userProof(UNKNOWN_KEY), target)).toBeNull();
   }
   expect(page(userProof(TEAM), "/base-dirs/")).toHaveProperty(["/site"]);
@@ -258,6 +259,27 @@ test("serves listings, indexes and blocks only to users who may read the directo
       { kind: "response", id, response: { type: "Error", text: "may_not_read" } },
     ]);
   expect(rig.pending).toHaveLength(before);
+});
+
+test("a key that may only deploy gets its confirmation and the live record, but no index, listing or history", () => {
+  const rig = serverWithKeys();
+  const isAllowed = (target: string): boolean =>
+    authorisePageRequest(rig.node, userProof(TEAM), target) !== null;
+  const targets = [
+    "/confirmation/secret/a/",
+    "/confirmation/other/a/",
+    "/history/secret/a/",
+    "/log/secret/a/",
+  ];
+  expect(targets.filter(isAllowed)).toEqual(["/confirmation/secret/a/"]);
+  expect(authorisePageRequest(rig.node, userProof(TEAM), "/newest/?path=/secret/a")).toMatch(
+    /only=secret&only=site&asked/,
+  );
+  // Without the feature that defines `idOnly`, the response would be the whole index.
+  openWith(rig, 2, userProof(TEAM));
+  expect(
+    sentFrames(rig.request(2, 1, { type: "GetIndexAt", path: "/secret/a" as VPath, idOnly: true })),
+  ).toMatchObject([{ response: { text: "may_not_read" } }]);
 });
 
 test("a user with only upload access can upload, and a user without it learns no host names and gets no receipts", () => {

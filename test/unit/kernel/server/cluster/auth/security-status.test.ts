@@ -32,7 +32,6 @@ test("the security status lists each peer with its authentication state, its cur
   createFakePeer(rig, 2).prove([K1, K2]);
   expect(securityStatusOf(rig)).toEqual({
     mode: "mixed",
-    follows: false,
     keys: [K1],
     servers: [
       { addr: addressOf(1), name: "n1", mode: null, proved: false, uses: null, accepts: [] },

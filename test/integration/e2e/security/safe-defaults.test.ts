@@ -1,0 +1,146 @@
+/** With default settings, no traffic is readable, no key reads or signs more than it should, and no deployed code runs. */
+import { once } from "node:events";
+import { existsSync, readFileSync, writeFileSync } from "node:fs";
+import { connect, createServer } from "node:net";
+import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
+import { newKeyPair } from "../../../../adapters/crypto/ssh-keys/generate-key-pair.ts";
+import { build } from "../../../support/ensure-built.ts";
+import { collectOutput, spawnProcess } from "../../../support/rig/child-processes.ts";
+import { configureClosedMode, TEST_CLUSTER_KEY } from "../../../support/rig/closed-mode.ts";
+import { ClusterRig, writeFileTree } from "../../../support/rig/cluster-rig.ts";
+import { CLIENT_PROGRAM } from "../../../support/rig/server-config.ts";
+
+const [MIXED, OPEN] = [4, 5];
+let rig;
+let count = 0;
+const source = (files) => writeFileTree(rig.path(`source-${count++}`), files);
+const freshHome = () => ({ HOME: source({ ".keep": "" }) });
+const as = (user, command, ...words) => rig.client([command, "-i", rig.path(user), ...words]);
+const deploy = (user, files, path, ...more) =>
+  as(user, "sync", "--replace", `${source(files)}:${path}`, ...more, rig.addressOf(1));
+const addFile = (...more) =>
+  rig.client(
+    rig.signed("put-file", "-s", `${source({ new: "new" })}/new`, "-f", "/new", ...more, rig.addressOf(1)),
+  );
+
+beforeAll(async () => {
+  await build();
+  rig = await ClusterRig.create("127.66.177");
+  const [colleague, contractor, ci] = ["colleague", "contractor", "ci"].map((name) => {
+    const pair = newKeyPair(name);
+    writeFileSync(rig.path(name), pair.private, { mode: 0o600 });
+    return pair.public;
+  });
+  for (const n of [1, 2, 3]) {
+    rig.configure(n, [1, 2, 3], { drop: { more: "upload-keys: [ci]\ndownload-keys: [ops]\n" } });
+    configureClosedMode(rig.configOf(n));
+    writeFileTree(rig.configOf(n), {
+      "server.yaml": "keep-versions: 5\n",
+      "master.key": [rig.publicKey.trim(), colleague, n === 1 ? contractor : "", ""].join("\n"),
+      "keys/ci.key": ci,
+      "keys/ops.key": rig.publicKey,
+    });
+  }
+  for (const n of [MIXED, OPEN]) rig.configure(n, [MIXED, OPEN]);
+  configureClosedMode(rig.configOf(MIXED), undefined, "mixed");
+  writeFileTree(rig.configOf(OPEN), {
+    "server.yaml": "directories: {site: {check: [sh, -c, 'test ! -e token']}}\n",
+  });
+  await rig.startAll(5);
+});
+afterAll(() => rig.close());
+
+test("a client encrypts its upload to a mixed server, and still confirms it on a peer without a key", async () => {
+  let seen = "";
+  const relay = createServer((client) => {
+    const server = connect(rig.port, rig.addressOf(MIXED)).on("error", () => client.destroy());
+    client.on("data", (bytes) => (seen += bytes.toString("latin1"))).on("error", () => server.destroy());
+    client.pipe(server).pipe(client);
+  });
+  await once(relay.listen(rig.port, rig.addressOf(9)), "listening");
+  onTestFinished(() => void relay.close());
+  // The check of the second server passes only outside the deployed files.
+  const words = [
+    "--confirm",
+    "all",
+    "--replace",
+    `${source({ token: "Xq7-secret" })}:/site/a`,
+    rig.addressOf(9),
+  ];
+  const home = freshHome();
+  expect(await rig.client(rig.signed("sync", ...words), home)).toMatchObject({ status: 0 });
+  expect(seen).toMatch(/ciruela-optional-tls/);
+  expect(seen).not.toMatch(/Xq7-secret|token/);
+  expect(existsSync(`${home.HOME}/.config/ciruela/known_clusters`)).toBe(false);
+});
+
+test("a CI job refuses an unknown cluster, and deploys once `init` has pinned it", async () => {
+  const cwd = source({ "build/index.html": "page" });
+  const run = (environment, ...words) =>
+    collectOutput(
+      spawnProcess([process.execPath, CLIENT_PROGRAM, ...words, "-i", rig.keyFile], {
+        cwd,
+        env: rig.environment({ ...freshHome(), ...environment }),
+      }),
+    );
+  const host = `${rig.addressOf(1)}:${rig.port}`;
+  for (const words of [["sync", "--replace", "build:/site/current"], ["init", "-s", "build"], ["status"]]) {
+    const { status, stderr } = await run({ CI: "true" }, ...words, host);
+    expect([status > 0, stderr]).toEqual([true, expect.stringContaining(`cluster: ${TEST_CLUSTER_KEY.id}`)]);
+  }
+  expect([existsSync(`${cwd}/ciruela.yaml`), existsSync(rig.rootOf(1, "site/current"))]).toEqual([
+    false,
+    false,
+  ]);
+  expect(await run({}, "init", "-s", "build", host)).toMatchObject({ status: 0 });
+  expect(readFileSync(`${cwd}/ciruela.yaml`, "utf8")).toContain(TEST_CLUSTER_KEY.id);
+  expect(await run({ CI: "true" }, "sync")).toMatchObject({ status: 0 });
+});
+
+test("every command signs a colleague's files without a word", async () => {
+  const commands = [
+    () => addFile("-d", "/site/team"),
+    () =>
+      rig.sync("--retain", "*.js", "--replace", `${source({ "b.js": "b" })}:/site/team`, rig.addressOf(1)),
+    () => rig.sync("--canary", "1", "--replace", `${source({ c: "c" })}:/site/team`, rig.addressOf(1)),
+    () => rig.client(rig.signed("rollback", "-d", "/site/team", rig.addressOf(1))),
+  ];
+  for (const [at, command] of commands.entries()) {
+    for (const name of ["first", "second"])
+      await deploy("colleague", { "a.js": `${name} ${at}` }, "/site/team", "--confirm", "all");
+    expect(await command()).toMatchObject({ status: 0, stderr: expect.not.stringMatching(/trust/) });
+  }
+});
+
+test("no command signs files whose key only one of three servers accepts, until the user trusts it", async () => {
+  await deploy("colleague", { official: "" }, "/site/b", "--confirm", "all");
+  await deploy("contractor", { "unapproved.js": "" }, "/site/b", "--confirm", "1");
+  const results = [
+    await addFile("-d", "/site/b"),
+    await rig.client(
+      rig.signed("patch", "-d", "/site/b", "--put", `${source({ new: "new" })}/new:/new`, rig.addressOf(1)),
+    ),
+    await rig.sync("--retain", "*.js", "--replace", `${source({ "b.js": "b" })}:/site/b`, rig.addressOf(1)),
+  ];
+  for (const { status, stderr } of results)
+    expect([status > 0, stderr]).toEqual([
+      true,
+      expect.stringMatching(/accepted by 1 of 3 servers.*--trusted-keys/s),
+    ]);
+  expect(existsSync(rig.rootOf(2, "site/b/unapproved.js"))).toBe(false);
+  const trusted = ["--trusted-keys", `${rig.configOf(1)}/master.key`];
+  expect(await addFile("-d", "/site/b", ...trusted)).toMatchObject({ status: 0 });
+});
+
+test("a key outside download-keys cannot read, but confirms its deployment, also while a server is down", async () => {
+  expect(await deploy("ci", { secret: "one" }, "/drop/a", "--confirm", "all")).toMatchObject({ status: 0 });
+  const read = ["-d", "/drop/a", "-f", "/secret", rig.addressOf(1)];
+  for (const user of ["ci", "colleague"])
+    expect((await as(user, "cat", ...read)).stderr).toContain("may_not_read");
+  expect((await as("ci", "status", rig.addressOf(1))).stderr).toMatch(/may_not_read|may read/);
+  await rig.stop(3);
+  expect(
+    await deploy("ci", { secret: "two" }, "/drop/a", "--confirm", "majority", "-t", "60s"),
+  ).toMatchObject({ status: 0 });
+  expect((await rig.client(rig.signed("cat", ...read))).stdout).toBe("two");
+});
