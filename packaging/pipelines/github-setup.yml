@@ -1,4 +1,5 @@
-# .github/workflows/setup.yml: applies the cluster directory of the target `production` after each push to main that changes it.
+# .github/workflows/setup.yml: applies the cluster directory of the target `production` after each push to main.
+# It has no `paths` filter, because GitHub examines only the first files of a large push, and could skip a revocation.
 # The runner must reach every server over SSH, and the target's hosts or proxy. Whoever can push to main becomes root on the servers, so
 # protect that branch, and restrict the environment `cluster` to it. Do not add a dry run for pull requests: it needs the same key, which
 # the author of a pull request could then read.
@@ -12,7 +13,6 @@ name: setup
 on:
   push:
     branches: [main]
-    paths: ["ciruela-clusters/**"]
   # To update a server that was down, start the workflow by hand.
   workflow_dispatch:
 # One job runs at a time. A waiting job may be replaced by a later one, which also applies its changes.
@@ -47,3 +47,5 @@ jobs:
           SSH_KEY: ${{ secrets.SSH_KEY }}
           SSH_KNOWN_HOSTS: ${{ vars.SSH_KNOWN_HOSTS }}
       - run: ciruela setup --target production --yes --no-upgrade --identity ~/.ssh/id_ed25519
+      - if: always() # a self-hosted runner keeps its home directory
+        run: rm -f ~/.ssh/id_ed25519

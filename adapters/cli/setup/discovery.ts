@@ -14,7 +14,7 @@ import type { Discovery, UnreachableHost } from "../../../kernel/client/setup/ho
 import { quoted } from "../../client/report/text-formatting.ts";
 import { promptForSecret } from "../../crypto/ssh-keys/passphrase-prompt.ts";
 import { isCiJob } from "../../process/platform.ts";
-import { collectFaults, fail, forAll } from "./failure.ts";
+import { collectFaults, fail, failAlive, forAll } from "./failure.ts";
 import { type HostArgument, isPlainAddress } from "./host-argument.ts";
 import { parseFields, withoutDefaultPort } from "./host-state.ts";
 import { readDestinations } from "./local-records.ts";
@@ -120,8 +120,10 @@ export async function discoverMachines(
         ? "remove it from cluster.yaml"
         : "remove it from ciruela.yaml, and from cluster.yaml in the project that manages the cluster, or from every peers.txt";
     const advice = `; if SSH reaches this server under another name, add the argument USER@NAME=${name}; if it is permanently gone, ${removal}`;
+    const isRemoved =
+      options.servers.some(({ address }) => address === name) && !options.entryPoints.includes(name);
     const advised = faults.map((each) =>
-      each.reason === "ssh_failed" ? { ...each, message: each.message + advice } : each,
+      each.reason === "ssh_failed" && !isRemoved ? { ...each, message: each.message + advice } : each,
     );
     if (faults.length > 0) unreachable.push({ names, isNamed: false, faults: advised });
   }
@@ -153,10 +155,32 @@ export async function discoverMachines(
   }
 }
 
+/** Marks a host that SSH does not reach as alive if a member can connect to its server. */
+export async function probeFromPeers(
+  host: UnreachableHost,
+  members: readonly Machine[],
+): Promise<UnreachableHost> {
+  const names = host.names.filter(isPlainAddress);
+  if (host.faults.some(({ isAlive }) => isAlive)) return host;
+  let witness: string | null = null;
+  await collectFaults(() =>
+    forAll(members, async ({ shell, label }) => {
+      if (/^\S+ open /m.test((await shell.attempt(["probe", ...names])).output)) witness ??= label;
+    }),
+  );
+  if (witness === null) return host;
+  const markAlive = (fault: Fault): Fault => ({
+    ...fault,
+    isAlive: true,
+    message: `${witness} still reaches its server, but setup ${fault.message}`,
+  });
+  return { ...host, faults: host.faults.map(markAlive) };
+}
+
 async function withTimeout<Value>({ destination }: RemoteShell, step: Promise<Value>): Promise<Value> {
   return (
     (await Promise.race([step, setTimeout(INSPECTION_TIMEOUT_MS, null, { ref: false })])) ??
-    fail(
+    failAlive(
       "step_failed",
       destination,
       `the host has not responded for ${INSPECTION_TIMEOUT_MS / 1_000} s: check its load and its disks`,

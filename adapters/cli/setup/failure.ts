@@ -16,6 +16,11 @@ export function fail(reason: Fault["reason"], host: string | null, message: stri
   throw new SetupFailure([{ reason, host, message }]);
 }
 
+/** Fails for a host that has responded, so that it is not taken for a dead one. */
+export function failAlive(reason: Fault["reason"], host: string, message: string): never {
+  throw new SetupFailure([{ reason, host, message, isAlive: true }]);
+}
+
 export function failIfAny(faults: readonly Fault[]): void {
   if (faults.length > 0) throw new SetupFailure(faults);
 }

@@ -28,6 +28,9 @@ export function parseHostState(output: string): HostState {
   const configuration = new Map(all("entry").map(parseConfigEntry));
   const textOf = (path: string): string => configuration.get(path)?.text ?? "";
   const keys = parseKeyLines(textOf(KEY_FILE));
+  const installation = INSTALLATIONS.find((each) => each === one("installation")) ?? null;
+  // A backup on a new machine has a cluster key, but no program. An upgrade completes it.
+  const isRestored = installation === null && keys.length > 0;
   return {
     system: one("system"),
     cpu: one("cpu"),
@@ -36,10 +39,10 @@ export function parseHostState(output: string): HostState {
     hasDpkg: one("dpkg") !== "",
     missingTools: all("missing"),
     freeBytes: Number(one("free")) * 1024,
-    installation: INSTALLATIONS.find((each) => each === one("installation")) ?? null,
+    installation,
     version: releaseOf(one("version")),
     isHalfInstalled: one("broken") !== "",
-    pending: OPERATIONS.find((each) => each === one("pending")) ?? null,
+    pending: OPERATIONS.find((each) => each === one("pending")) ?? (isRestored ? "upgrade" : null),
     lockOwner: one("owner"),
     isRunning: ["active", "reloading"].includes(one("service")),
     hasFailed: one("service") === "failed",

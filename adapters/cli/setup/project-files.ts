@@ -16,6 +16,7 @@ import type { Target } from "../../client/project/target.ts";
 import { printable } from "../../client/report/text-formatting.ts";
 import { authorityPemOf } from "../../net/tls/cluster-authority.ts";
 import { readUtf8 } from "../../process/io/utf8-file.ts";
+import { isCiJob } from "../../process/platform.ts";
 import { writeAtomically } from "../project/init-project.ts";
 import { changeTargets, type TargetChange } from "../project/write-project-file.ts";
 import { entryFor, findClientHost, proxyThrough } from "./client-route.ts";
@@ -48,9 +49,14 @@ export function updateTargets(session: Session, changeOf: (target: Target) => Ta
   if (failure !== null)
     fail("local_disk", null, `${file} cannot be written (${failure}): check the permissions and free space`);
   const keys = new Set([...changes.values()].flatMap((each) => Object.keys(each)));
-  session.reporter.note(
-    printable(`Updated ${Array.from(keys, (key) => `\`${key}\``).join(" and ")} in ${file}.`),
-  );
+  const names = Array.from(keys, (key) => `\`${key}\``).join(" and ");
+  if (isCiJob(process.env)) {
+    const edits = Array.from(changes, ([target, change]) => `${target}: ${JSON.stringify(change)}`).join(
+      ", ",
+    );
+    const message = `the committed ${file} has outdated ${names}, so later jobs may reach no server: commit these settings (${edits})`;
+    warn(session.reporter, "server_list_updated", message);
+  } else session.reporter.note(printable(`Updated ${names} in ${file}.`));
   session.hasChangedProject = true;
   session.target = loadTarget(name);
 }

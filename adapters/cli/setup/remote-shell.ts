@@ -1,7 +1,8 @@
 /**
  * A root shell on a host, over one connection of the user's own `ssh`. It runs the steps of `remote.sh` one at a time.
  *
- * One connection means one authentication. It also holds the host's lock, which is released when this process dies.
+ * One connection means one authentication. It also holds the host's lock, which is released when this process dies or
+ * its heartbeats stop.
  * If the user's own route to the host fails, the connection uses the project's SSH proxy as a jump host.
  */
 import type { ChildProcessWithoutNullStreams } from "node:child_process";
@@ -20,7 +21,7 @@ import {
 import { asOptions, spawnSsh } from "../../net/proxy/ssh-process.ts";
 import { tryOr } from "../../process/io/os-error.ts";
 import { readUtf8 } from "../../process/io/utf8-file.ts";
-import { fail } from "./failure.ts";
+import { fail, failAlive } from "./failure.ts";
 import { AUDIT_DESCRIPTOR, findSudoAccess, rootShellScript, withoutPrompts } from "./sudo.ts";
 
 /** A function of `remote.sh` or `configure.sh`, with its arguments. */
@@ -31,6 +32,8 @@ type Connection = {
   readonly ssh: ChildProcessWithoutNullStreams;
   readonly lines: AsyncIterator<string>;
   readonly closed: Promise<unknown>;
+  /** The last line that was no response. */
+  stdout: string;
   stderr: string;
 };
 
@@ -38,6 +41,9 @@ const SSH_OPTIONS = ["-T", ...asOptions(["ConnectTimeout=20", "ServerAliveInterv
 /** The host was reached, so another route would only repeat the prompts, and the failed logins that it may count. */
 const REJECTED_LOGIN = /Permission denied \(|Host key verification failed|Too many authentication failures/;
 const SSH_ERROR_STATUS = 255;
+const SILENCE_SECONDS_MAX = 100;
+/** `exit_when_silent` restarts its timeout only after eight reads. */
+const HEARTBEATS_PER_TIMEOUT = 50;
 const NO_INPUT = Buffer.alloc(0);
 const OUTPUT_LINES_SHOWN_MAX = 6;
 const STDERR_LENGTH_MAX = 4_096;
@@ -52,6 +58,7 @@ export class RemoteShell {
   #connection: Connection | null = null;
   /** Distinguishes responses from the output of login scripts. */
   readonly #tag = randomBytes(8).toString("hex");
+  #heartbeat: NodeJS.Timeout | undefined;
   #usesSudo = false;
   #isClosed = false;
 
@@ -68,6 +75,7 @@ export class RemoteShell {
     const routes = proxy === null ? [null] : [null, ...routesThrough(proxy)];
     if (proxy !== null && neededProxies.has(proxy.label)) routes.push(...routes.splice(0, 1));
     const causes: string[] = [];
+    let hasResponded = false;
     for (const route of routes) {
       const options = route === null ? [] : await route().catch((error: Error) => error);
       if (options instanceof Error) {
@@ -81,11 +89,22 @@ export class RemoteShell {
         return connection;
       }
       await connection.closed;
-      causes.push((route === null ? "" : `through ${proxy?.label}: `) + lastLinesOf(connection.stderr));
-      if (REJECTED_LOGIN.test(connection.stderr)) break;
+      causes.push(
+        (route === null ? "" : `through ${proxy?.label}: `) +
+          lastLinesOf(connection.stdout + connection.stderr),
+      );
+      const isRejected = REJECTED_LOGIN.test(connection.stderr);
+      // A forced command, with which cloud images turn root away, has an exit status of its own.
+      hasResponded ||=
+        isRejected || ((connection.ssh.exitCode ?? 0) > 0 && connection.ssh.exitCode !== SSH_ERROR_STATUS);
+      if (isRejected) break;
     }
     const remedy = `check that \`ssh ${this.destination} bash\` works`;
-    return fail("ssh_failed", this.destination, `cannot log in (${causes.join("; ")}): ${remedy}`);
+    return (hasResponded ? failAlive : fail)(
+      "ssh_failed",
+      this.destination,
+      `cannot log in (${causes.join("; ")}): ${remedy}`,
+    );
   }
 
   async #open(): Promise<Connection> {
@@ -114,16 +133,25 @@ export class RemoteShell {
 
   #failNotRoot(output: string, remedy: string): never {
     const cause = lastLinesOf(withoutPrompts(output));
-    return fail(
+    return failAlive(
       "not_root",
       this.destination,
       `cannot become root (${cause}): log in as root@HOST, or ${remedy}`,
     );
   }
 
-  /** Waits for the host's lock. The last step of a killed setup may still hold it. */
-  async lock(waitSeconds: number): Promise<boolean> {
-    (await this.#open()).ssh.stdin.write("open_lock\n");
+  /**
+   * Waits for the host's lock. The last step of a killed setup may still hold it.
+   *
+   * @param silenceSeconds the shell exits if it receives nothing for this long. sshd would notice a lost client only after two hours.
+   */
+  async lock(waitSeconds: number, silenceSeconds = SILENCE_SECONDS_MAX): Promise<boolean> {
+    const { stdin } = (await this.#open()).ssh;
+    stdin.write(`exit_when_silent ${silenceSeconds}; open_lock\n`);
+    this.#heartbeat = setInterval(
+      () => stdin.write("\n"),
+      (silenceSeconds * 1_000) / HEARTBEATS_PER_TIMEOUT,
+    ).unref();
     const owner = `${tryOr("unknown", () => userInfo().username)}@${hostname()}`;
     return (await this.attempt(["lock", `${waitSeconds}`, owner])).ok;
   }
@@ -144,30 +172,34 @@ export class RemoteShell {
   }
 
   /** Returns null if the connection has ended. */
-  async #readResponse({ lines }: Connection): Promise<Response | null> {
+  async #readResponse(connection: Connection): Promise<Response | null> {
     for (;;) {
-      const line = await lines.next();
+      const line = await connection.lines.next();
       if (line.done === true) return null;
       const [tag, status, output = ""] = line.value.split(" ");
-      if (tag !== this.#tag) continue;
-      return { status: Number(status), output: Buffer.from(output, "base64").toString() };
+      if (tag === this.#tag)
+        return { status: Number(status), output: Buffer.from(output, "base64").toString() };
+      if (line.value !== "") connection.stdout = `${line.value.slice(0, STDERR_LENGTH_MAX)}\n`;
     }
   }
 
   /** Runs a step that must succeed, and returns its output. `action` completes the words "cannot ...". */
   async run(action: string, step: ShellStep, input?: Uint8Array): Promise<string> {
     const { ok, output } = await this.attempt(step, input);
-    return ok ? output : fail("step_failed", this.destination, `cannot ${action}: ${lastLinesOf(output)}`);
+    return ok
+      ? output
+      : failAlive("step_failed", this.destination, `cannot ${action}: ${lastLinesOf(output)}`);
   }
 
   async #failClosed(connection: Connection): Promise<never> {
     await connection.closed;
     const cause = lastLinesOf(withoutPrompts(connection.stderr));
-    return fail("ssh_failed", this.destination, `the SSH connection was lost (${cause})`);
+    return failAlive("ssh_failed", this.destination, `the SSH connection was lost (${cause})`);
   }
 
   close(): void {
     this.#isClosed = true;
+    clearInterval(this.#heartbeat);
     this.#connection?.ssh.stdin.end();
   }
 }
@@ -192,6 +224,7 @@ function openConnection(destination: string, options: readonly string[]): Connec
     ssh,
     lines: createInterface({ input: ssh.stdout })[Symbol.asyncIterator](),
     closed: new Promise((resolve) => ssh.once("close", resolve)),
+    stdout: "",
     stderr: "",
   };
   ssh.on("error", ({ message }) => (connection.stderr = `${message}: install an OpenSSH client`));

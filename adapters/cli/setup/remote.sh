@@ -39,6 +39,20 @@ identify() {
   echo "boot $(uname -n) $(cat /proc/sys/kernel/random/boot_id 2>/dev/null)"
 }
 
+# relay SECONDS copies its input until that ends or stalls. Several reads share one process, to keep uploads fast.
+relay() {
+  local counts
+  while counts=$(timeout "$1" dd bs=64K count=8 2>&1 >&3); do [[ $counts != 0+0* ]] || return 0; done 3>&1
+  echo "the client has sent nothing for $1 seconds" >&2
+}
+
+# exit_when_silent SECONDS ends the shell's input if the client is lost, even in the middle of an upload.
+exit_when_silent() {
+  has timeout || return 0
+  exec 4<&0
+  exec < <(relay "$1" <&4) 4<&-
+}
+
 # The shell keeps this file open, and so holds the lock until its connection ends.
 open_lock() { exec 9>>$lock_file; }
 

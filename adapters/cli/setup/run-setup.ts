@@ -1,10 +1,11 @@
 /** Implements `ciruela setup`: reads the project, discovers the servers, imports or executes the plan, and runs `doctor`. */
 import { existsSync } from "node:fs";
 import { findServersToVisit } from "../../../kernel/client/setup/edit/server-list.ts";
-import { formatFault } from "../../../kernel/client/setup/fault.ts";
+import { faultOf, formatFault } from "../../../kernel/client/setup/fault.ts";
 import { descendsFrom, parseEntry } from "../../../kernel/client/setup/files/applied-state.ts";
-import { isCredentialFile, namesIn } from "../../../kernel/client/setup/files/managed-files.ts";
+import { hashesOf, isCredentialFile, namesIn } from "../../../kernel/client/setup/files/managed-files.ts";
 import { selectOurs } from "../../../kernel/client/setup/hosts/membership.ts";
+import type { UnreachableHost } from "../../../kernel/client/setup/hosts/roster.ts";
 import type { Plan } from "../../../kernel/client/setup/plan/plan-setup.ts";
 import { findSteps } from "../../../kernel/client/setup/steps.ts";
 import { printable } from "../../client/report/text-formatting.ts";
@@ -13,10 +14,10 @@ import type { CommandContext } from "../command.ts";
 import { SYSEXIT, SYSEXIT_BY_REASON } from "../session/exit-status.ts";
 import { readGivenKeys } from "./deploy-keys.ts";
 import { defaultPathOf, findClusterDirectory } from "./directory/cluster-directory.ts";
-import { findIgnored, readHistory } from "./directory/read-history.ts";
-import { discoverMachines } from "./discovery.ts";
+import { findIgnored, findOtherAncestors, readHistory } from "./directory/read-history.ts";
+import { discoverMachines, probeFromPeers } from "./discovery.ts";
 import { executePlans } from "./execute.ts";
-import { fail, faultsOfProblems, SetupFailure } from "./failure.ts";
+import { fail, failIfAny, faultsOfProblems, SetupFailure } from "./failure.ts";
 import { checkCluster } from "./final-check.ts";
 import { createFormats } from "./formats.ts";
 import { isPlainAddress } from "./host-argument.ts";
@@ -48,6 +49,7 @@ export async function runSetup(command: SetupCommand, context: CommandContext): 
   process.once("exit", noteInterruption); // A signal ends the process at once.
   try {
     session = await openSession(command, context);
+    if (command.dryRun && !command.imports) checkFilesLocally(session);
     await discover(session, shells);
     if (command.imports) return await importCluster(session).then(() => SYSEXIT.ok);
     await inspectBuilds(session);
@@ -76,6 +78,16 @@ export async function runSetup(command: SetupCommand, context: CommandContext): 
     process.off("exit", noteInterruption);
     for (const shell of shells) shell.close();
   }
+}
+
+/** A pull request's job has no login, but can still find a mistake. */
+function checkFilesLocally({ directory, formats, reporter }: Session): void {
+  if (directory === null) return;
+  // Only the servers can tell which files are edited, so the stricter checks of those come later.
+  const baseline = { ...directory.baseline, hashes: hashesOf(directory.source) };
+  const problems = formats.findProblems({ ...directory, baseline });
+  failIfAny(problems.map(({ message }) => faultOf("invalid_configuration", null, message)));
+  reporter.note(printable(`The files of ${directory.path} are valid.`));
 }
 
 function describeUnfinished({ faults }: SetupFailure, { command, unrevoked }: Session): string {
@@ -177,12 +189,26 @@ async function discover(session: Session, shells: RemoteShell[]): Promise<void> 
     onInspected,
   };
   const { machines, unreachable } = await discoverMachines(options, shells);
-  Object.assign(session, { machines, unreachable });
+  const isRemoved = ({ names }: UnreachableHost): boolean =>
+    !names.some((name) => entryPoints.includes(name));
+  const ours = selectOurs(machines, fingerprints);
+  const witnesses = machines.filter((each) => ours.includes(each));
+  session.machines = machines;
+  session.unreachable = await Promise.all(
+    unreachable.map((host) =>
+      directory !== null && isRemoved(host) ? probeFromPeers(host, witnesses) : host,
+    ),
+  );
   if (directory === null || history === null) return;
   session.isAppliedByOthers = machines.some(({ state }) => !descendsFrom(directory.baseline, state.record));
   const names = namesIn(...machines.map(({ state }) => state.files));
   const missing = names.filter((name) => isCredentialFile(name) && !directory.source.has(name));
-  session.history = { ...history, ignored: await findIgnored(directory, missing) };
+  const applied = ours.flatMap(({ state }) => state.record.commits.slice(0, 1));
+  session.history = {
+    ...history,
+    ignored: await findIgnored(directory, missing),
+    otherAncestors: await findOtherAncestors(directory, history, applied),
+  };
 }
 
 async function conclude(plan: Plan, session: Session): Promise<number> {

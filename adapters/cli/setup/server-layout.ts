@@ -5,6 +5,7 @@ import {
   type ServerSettings,
   settingsOf,
   type UnitAction,
+  VERSION_DIRECTORY,
 } from "../../../kernel/boundary/config.ts";
 import { isWithin } from "../../../kernel/client/setup/edit/hazards.ts";
 import type { Fault } from "../../../kernel/client/setup/fault.ts";
@@ -98,6 +99,7 @@ export function creationStepsOf(before: Files, after: Files): readonly ShellStep
       .map((root): ShellStep => ["make_directory", root, ...accessOf(groups.get(name))]),
   );
   const forHooks = new Set(hooksOf(after).flatMap(({ directory }) => directory ?? []));
+  forHooks.delete(VERSION_DIRECTORY);
   return [...roots, ...Array.from(forHooks, (path): ShellStep => ["ensure_directory", path])];
 }
 

@@ -11,8 +11,11 @@ const COMPARISON_TIMEOUT_MS = 3_000;
 /** The header comes first, and one line after it shows that the tree is dirty, so the rest may be cut off. */
 const OUTPUT_BYTES_MAX = 64 * 1024;
 
-/** The filter of Git LFS, which `git lfs install --local` writes. */
-const LFS_FILTER = /^git-lfs (?:filter-process(?: --skip)?|clean -- %f)$/;
+/** The filters that `git lfs install --local` and `git-crypt unlock` write. */
+const KNOWN_FILTER =
+  /^(?:git-lfs (?:filter-process(?: --skip)?|clean -- %f)|"?(?:\/usr(?:\/local)?\/bin\/)?git-crypt"? clean(?: --key-name="?[\w-]+"?)?)$/;
+/** `setup` writes to the cluster directories, also in CI, and they are never deployed. */
+const DEPLOYABLE_FILES = [":(exclude,glob)**/ciruela-clusters/**"];
 
 type GitText = { readonly output: string; readonly failure: string | null };
 
@@ -21,7 +24,7 @@ export async function readGitMetadata(
   directory: string,
 ): Promise<Result<Readonly<Record<string, string>>, "git">> {
   const [{ output, failure }, head] = await Promise.all([
-    readStatus(directory),
+    readStatus(directory, DEPLOYABLE_FILES),
     readCommit(directory, "HEAD", STATUS_TIMEOUT_MS),
   ]);
   const commit = /^# branch\.oid ([0-9a-f]{40,64})$/m.exec(output)?.[1];
@@ -33,6 +36,12 @@ export async function readGitMetadata(
     [COMMIT_TIME_KEY]: new Date(head.time).toISOString().replace(".000", ""),
   };
   return okResult({ commit, dirty: String(/^[^#\n]/m.test(output)), ...time });
+}
+
+/** Returns true if Git reports no change to the paths, which are relative to the top of the work tree. */
+export async function isUnchanged(directory: string, pathspecs: readonly string[]): Promise<boolean> {
+  const { output, failure } = await readStatus(directory, pathspecs);
+  return failure === null && !/^[^#\n]/m.test(output);
 }
 
 /** Describes the commit `live` in relation to `own`. Returns null if the repository does not have it. */
@@ -65,7 +74,7 @@ async function readCommit(
  * `git status` runs the clean filter of each file whose time has changed, also in submodules. So this disables the filters
  * that the repository defines, and visits the submodules itself. Their changes follow the header as further lines.
  */
-async function readStatus(directory: string): Promise<GitText> {
+async function readStatus(directory: string, pathspecs: readonly string[]): Promise<GitText> {
   const top = findWorkTree(directory) ?? realPathOf(directory);
   const list = (...args: string[]) => readOutput(top, ["config", "--null", ...args], STATUS_TIMEOUT_MS);
   const [filters, modules] = await Promise.all([
@@ -73,7 +82,7 @@ async function readStatus(directory: string): Promise<GitText> {
     list("--file=.gitmodules", "--get-regexp", String.raw`^submodule\..*\.path$`),
   ]);
   const own = [...filters.output.matchAll(/(?:local|worktree)\0(filter\..*)\.\w+\n([^\0]*)/g)];
-  const names = own.flatMap(([, name = "", command = ""]) => (LFS_FILTER.test(command) ? [] : name));
+  const names = own.flatMap(([, name = "", command = ""]) => (KNOWN_FILTER.test(command) ? [] : name));
   if (names.some((name) => name.includes("=")))
     return { output: "", failure: "the repository has a filter that cannot be disabled" };
   const settings = names.flatMap((name) => ["clean", "process", "required"].map((key) => `${name}.${key}=`));
@@ -89,12 +98,12 @@ async function readStatus(directory: string): Promise<GitText> {
   ];
   const status = await readOutput(
     top,
-    ["status", ...args, "--ignore-submodules=dirty"],
+    ["status", ...args, "--ignore-submodules=dirty", "--", ...pathspecs],
     STATUS_TIMEOUT_MS,
     settings,
   );
   let { output } = status;
-  for (const path of submodules) output += (await readStatus(path)).output.replace(/^#.*\n/gm, "");
+  for (const path of submodules) output += (await readStatus(path, pathspecs)).output.replace(/^#.*\n/gm, "");
   return { ...status, output };
 }
 

@@ -26,6 +26,8 @@ export type Fault = {
     | "unconfirmed_edit";
   readonly host: string | null;
   readonly message: string;
+  /** Set if the host could not be used, but has shown that it is running. */
+  readonly isAlive?: true;
 };
 
 export function faultOf(reason: Fault["reason"], host: string | null, message: string): Fault {

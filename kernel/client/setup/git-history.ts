@@ -18,6 +18,8 @@ export type Commit = {
   readonly fingerprints: readonly string[];
   /** Null if `cluster.yaml` is missing or invalid. */
   readonly servers: readonly ServerEntry[] | null;
+  /** Set if `cluster.yaml` is valid in the checkout, but not as Git stores it. */
+  readonly isOpaque?: true;
   /** The newest revision in its `applied.json`. Empty if that file is missing or invalid. */
   readonly revision: string;
   /** The grants, servers and removals in its `applied.json`. */
@@ -28,7 +30,10 @@ export type GitHistory = {
   readonly head: string;
   /** Each commit precedes its ancestors, so the first one has the directory of `head`. */
   readonly commits: readonly [Commit, ...Commit[]];
+  /** True for a shallow or a partial clone. */
   readonly isShallow: boolean;
+  /** The servers' commits that are ancestors of `head` but not among `commits`, as after the project has moved. */
+  readonly otherAncestors: readonly string[];
   /** The key files of the servers that the checkout does not have, and that an ignore rule matches. */
   readonly ignored: readonly string[];
 };

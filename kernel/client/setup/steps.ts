@@ -27,7 +27,7 @@ export type ServerUpdate = ServerWrite & {
 export type Installation = {
   readonly server: Server;
   readonly program: Program | null;
-  /** True if the uploaded program must accept the server's configuration, because it is older than the installed one. */
+  /** True if the uploaded program must accept the server's configuration, because it is of another release. */
   readonly checksConfiguration: boolean;
 };
 export type Join = InheritedConfiguration & { readonly server: Server };

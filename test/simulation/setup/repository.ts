@@ -98,5 +98,11 @@ export function historyOf({ head, isShallow }: Checkout): GitHistory {
       applied: [...grants, ...servers, ...removals],
     };
   });
-  return { head: head.id, commits: [commits[0]!, ...commits.slice(1)], isShallow, ignored: [] };
+  return {
+    head: head.id,
+    commits: [commits[0]!, ...commits.slice(1)],
+    isShallow,
+    otherAncestors: [],
+    ignored: [],
+  };
 }

@@ -83,7 +83,8 @@ export function parseClusterFile(file: string, text: string): ClusterFile {
 /** Applies the rules of the command line, because these hosts become arguments of `ssh`. */
 export function findInvalidHost({ address, ssh, client }: ServerEntry): string | null {
   if (!isPlainAddress(address)) return `${quoted(address)} is not a host name or an IPv4 address`;
-  if (ssh.includes("=") || !parseHostArgument(ssh).ok) return `${quoted(ssh)} is not an SSH destination`;
+  if (ssh.includes("=") || !parseHostArgument(ssh).ok)
+    return `${quoted(ssh)} is not an SSH destination${/:\d+$/.test(ssh) ? " (set its port in ~/.ssh/config)" : ""}`;
   return validateHost(client) === null ? null : `${quoted(client)} is not a valid host`;
 }
 

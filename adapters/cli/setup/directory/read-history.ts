@@ -2,7 +2,7 @@
  * Reads the history of a cluster directory from Git, without checking anything out.
  *
  * One Git process lists the commits, and one more reads each level of the directory for all of them. The history starts
- * where the directory got its present path. Nothing here throws, because nothing may block a revocation.
+ * where the directory got its present path. A partial clone counts as a shallow one. Nothing here throws, because nothing may block a revocation.
  */
 import { relative, sep } from "node:path";
 import {
@@ -11,7 +11,8 @@ import {
   EMPTY_BASELINE,
 } from "../../../../kernel/client/setup/files/applied-state.ts";
 import { withPrivateGroups } from "../../../../kernel/client/setup/files/managed-files.ts";
-import type { Commit, GitHistory } from "../../../../kernel/client/setup/git-history.ts";
+import { type Commit, type GitHistory, shortIdOf } from "../../../../kernel/client/setup/git-history.ts";
+import { isUnchanged } from "../../../client/project/git-metadata.ts";
 import { findWorkTree, realPathOf, runGit } from "../../../client/project/git-process.ts";
 import { TEXT_FILE_BYTES_MAX } from "../../../config/text-file.ts";
 import { tryOr } from "../../../process/io/os-error.ts";
@@ -28,7 +29,13 @@ import { parseClusterFile } from "./cluster-file.ts";
 
 type GitObject = { readonly id: string; readonly type: string; readonly content: Buffer };
 /** One version of a file or subdirectory, which all commits that have it share. */
-type Entry = { readonly name: string; readonly id: string; readonly children: Entry[]; text: string | null };
+type Entry = {
+  readonly name: string;
+  readonly id: string;
+  readonly children: Entry[];
+  text: string | null;
+  isMissing?: true;
+};
 type Git = (args: readonly string[], input?: string) => Promise<Buffer>;
 
 const LIMITS = { timeoutMs: 60_000, outputBytesMax: 1024 ** 3 };
@@ -57,12 +64,29 @@ export async function readHistory(
     return output;
   };
   try {
-    return { history: await listCommits(git, prefixOf(top, directory)), failure: null };
+    return { history: await listCommits(git, prefixOf(top, directory), directory), failure: null };
   } catch (error) {
     const cause = error instanceof Error ? error.message : String(error);
     const remedy = REMEDIES.find(([pattern]) => pattern.test(cause))?.[1] ?? DEFAULT_REMEDY;
     return { history: null, failure: `${cause}: ${remedy}` };
   }
+}
+
+/** Returns those of the servers' commits that are ancestors of HEAD, although the history of the directory does not have them. */
+export async function findOtherAncestors(
+  { path }: ClusterDirectory,
+  { head, commits }: GitHistory,
+  ids: readonly string[],
+): Promise<readonly string[]> {
+  const top = findWorkTree(path);
+  const ancestors: string[] = [];
+  // A server supplies the ID, and Git receives it as an argument.
+  for (const id of new Set(ids.filter((each) => /^[0-9a-f]{16}$/.test(each)))) {
+    if (top === null || commits.some((each) => shortIdOf(each) === id)) continue;
+    const { output } = await runGit(top, ["merge-base", id, head], LIMITS);
+    if (output.toString().startsWith(id)) ancestors.push(id);
+  }
+  return ancestors;
 }
 
 /** Returns the names, relative to the directory, that an ignore rule matches, whether or not Git tracks them. */
@@ -84,7 +108,11 @@ function prefixOf(top: string, { path }: ClusterDirectory): string {
   return relative(top, realPathOf(path)).replaceAll(sep, "/").replace(/.$/, "$&/");
 }
 
-async function listCommits(git: Git, prefix: string): Promise<GitHistory | null> {
+async function listCommits(
+  git: Git,
+  prefix: string,
+  directory: ClusterDirectory,
+): Promise<GitHistory | null> {
   const lines = async (...args: string[]) => (await git(args)).toString().match(/.+/g) ?? [];
   const [shallow, head] = await lines("rev-parse", "--is-shallow-repository", "--verify", "--quiet", "HEAD");
   if (head === undefined) return null;
@@ -98,17 +126,21 @@ async function listCommits(git: Git, prefix: string): Promise<GitHistory | null>
   );
   if (trees[0]?.type !== "tree") return null;
   const roots = await readEntries(git, trees);
+  await adoptFilteredFiles(leavesOf(roots[0]), prefix, directory);
   const parse = memoise((text) => tryOr(null, () => parseClusterFile(CLUSTER_FILE, text)));
   const baselineOf = memoise((text) => parseMergedBaseline(text) ?? EMPTY_BASELINE);
   const sizeOf = memoise(recordedBytesOf);
   const [first, ...rest] = graph.map(([id = "", ...parents], at): Commit => {
-    const files = new Map(filesOf(roots[at]));
+    const files = new Map(
+      leavesOf(roots[at]).flatMap(({ name, text }) => (text === null ? [] : [[name, text] as const])),
+    );
     const [settings, applied] = [parse(files.get(CLUSTER_FILE) ?? ""), files.get(BASELINE_FILE) ?? ""];
     for (const name of [CLUSTER_FILE, BASELINE_FILE]) files.delete(name);
     const { history, grants, servers, removals } = baselineOf(applied);
     const commit = {
       id,
       parents,
+      ...(at === 0 && settings === null && ({ isOpaque: true } as const)),
       fingerprints: settings?.fingerprints ?? [],
       revision: history.at(-1) ?? "",
       applied: [...grants, ...servers, ...removals],
@@ -118,7 +150,22 @@ async function listCommits(git: Git, prefix: string): Promise<GitHistory | null>
     const source = withPrivateGroups(files, settings?.privateGroups ?? []);
     return { ...commit, source, servers: settings?.servers ?? null };
   });
-  return first ? { head, commits: [first, ...rest], isShallow: shallow === "true", ignored: [] } : null;
+  if (first === undefined) return null;
+  const isPartial = roots.flatMap(leavesOf).some(({ isMissing }) => isMissing);
+  const commits: GitHistory["commits"] = isPartial ? [{ ...first, parents: [] }] : [first, ...rest];
+  return { head, commits, isShallow: shallow === "true" || isPartial, otherAncestors: [], ignored: [] };
+}
+
+/** A filter such as git-crypt stores other bytes than a checkout has. If Git reports no change, the checkout has the true text. */
+async function adoptFilteredFiles(
+  entries: readonly Entry[],
+  prefix: string,
+  { path, source }: ClusterDirectory,
+): Promise<void> {
+  const different = entries.filter(({ name, text }) => source.has(name) && source.get(name) !== text);
+  const pathspecs = different.map(({ name }) => `:(literal)${prefix}${name}`);
+  if (different.length === 0 || !(await isUnchanged(path, pathspecs))) return;
+  for (const entry of different) entry.text = source.get(entry.name) ?? null;
 }
 
 /** Reads what the trees contain, level by level, and each version of an entry once. */
@@ -152,8 +199,8 @@ async function readEntries(git: Git, trees: readonly (GitObject | null)[]): Prom
     );
     for (const [at, entry] of level.entries()) {
       const object = objects[at];
-      if (!object) throw new Error(`the repository is missing an earlier version of ${entry.name}`);
-      if (object.type === "tree") addChildren(entry, `${entry.name}/`, object);
+      if (!object) entry.isMissing = true;
+      else if (object.type === "tree") addChildren(entry, `${entry.name}/`, object);
       else if (object.content.length <= TEXT_FILE_BYTES_MAX) {
         const text = decodeFile(entry.name, object.content);
         if (typeof text === "string") entry.text = text;
@@ -163,9 +210,9 @@ async function readEntries(git: Git, trees: readonly (GitObject | null)[]): Prom
   return roots;
 }
 
-function filesOf(directory: Entry | undefined): readonly (readonly [string, string])[] {
+function leavesOf(directory: Entry | undefined): readonly Entry[] {
   return (directory?.children ?? []).flatMap((entry) =>
-    entry.text === null ? filesOf(entry) : [[entry.name, entry.text] as const],
+    entry.children.length > 0 ? leavesOf(entry) : entry,
   );
 }
 

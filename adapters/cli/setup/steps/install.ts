@@ -26,6 +26,8 @@ import { connectionOf, forEachServer, type Session } from "../session.ts";
 import { newTargetOf } from "./save-target.ts";
 
 const SERVICES_GRACE_MS = 10_000;
+const MISSING_LIBATOMIC =
+  "this host is missing libatomic.so.1, which Node.js needs: run `apt install libatomic1` or `dnf install libatomic` there";
 const POLL_INTERVAL_MS = 250;
 const WAIT_REPORT_INTERVAL_MS = 10_000;
 
@@ -45,14 +47,17 @@ export async function uploadPrograms({ installations }: StepOf<"upload">, sessio
       for (const { path, mode, sha256, compressed } of uploads)
         await shell.run(`store ${path}`, ["put", path, mode, sha256], compressed);
       const check = program.kind === "package" ? "check_package" : "check_program";
-      const found = releaseOf(await shell.run(`use ${program.name}`, [check, directory]));
+      const { ok, output } = await shell.attempt([check, directory]);
+      if (!ok && output.includes("libatomic.so")) fail("unsuitable_host", label, MISSING_LIBATOMIC);
+      if (!ok) fail("step_failed", label, `cannot use ${program.name}: ${lastLinesOf(output)}`);
+      const found = releaseOf(output);
       if (found !== program.release)
         fail(
           "no_program",
           label,
           `${program.name} is ${found || "no release of Ciruela"}, instead of ${program.release}: give an unmodified file of a release`,
         );
-      if (installation.checksConfiguration) await checkOlderRelease(server, program, session);
+      if (installation.checksConfiguration) await checkConfiguration(server, program, session);
     });
   } catch (error) {
     await Promise.allSettled(
@@ -66,8 +71,8 @@ export async function uploadPrograms({ installations }: StepOf<"upload">, sessio
   }
 }
 
-async function checkOlderRelease(
-  { shell, label }: ConnectedServer,
+async function checkConfiguration(
+  { shell, label, state }: ConnectedServer,
   program: Program,
   session: Session,
 ): Promise<void> {
@@ -78,10 +83,12 @@ async function checkOlderRelease(
     session.directory === null
       ? "change it on the server"
       : `change it in ${session.directory.path}, and add --yes to apply that edit first`;
+  const steps =
+    compareReleases(program.release, state.version) < 0 ? '"Downgrades" in docs/migrate.md' : "the changelog";
   fail(
     "invalid_configuration",
     label,
-    `${program.release} rejects the configuration (${lastLinesOf(output)}): see "Downgrades" in docs/migrate.md, ${remedy}`,
+    `${program.release} rejects the configuration (${lastLinesOf(output)}): see ${steps}, ${remedy}`,
   );
 }
 
@@ -92,6 +99,7 @@ export async function upgradeMember(
   await forEachServer(healthy, session, (each) => awaitCatchUp(each, session, true));
   await forEachServer(servers, session, async (server) => {
     await install(server, program, "upgrade", session);
+    if (server.state.installation === null) await server.shell.run("enable the service", ["enable_service"]);
     // The package has restarted a running server. Its scripts ignore a failure, which a second attempt reports.
     if (program?.kind !== "package" || (await requestHealth(server)) === null) await restart(server, session);
     await awaitCatchUp(server, session);

@@ -2,10 +2,11 @@
  * Finds the baseline of a checkout: the revision that its files are an edit of.
  *
  *   applied.json descends from every server        -> applied.json
+ *   HEAD descends from the servers' clean commit   -> the servers' revision
  *   the servers' files appear in the Git history   -> the servers' revision
  *   otherwise                                      -> the checkout is stale, and can only revoke
  *
- * Git is compared by content, so that a squash, a rebase and an edit that was applied before its commit all match. Content
+ * Ancestry needs no old file, which may be encrypted or at another path. Content is compared too, so that a squash, a rebase and an edit that was applied before its commit all match. Content
  * cannot order the commits A, B and A again, so the servers also record the IDs of the applied commits.
  */
 import {
@@ -26,7 +27,7 @@ import {
 import type { Formats } from "../files/formats.ts";
 import { fileOf, type Grant, grantsOf, idOf, PEERS_NAME } from "../files/grants.ts";
 import { byCodeUnit, changedNames, type Files, hashesOf } from "../files/managed-files.ts";
-import { type Commit, type GitHistory, type ServerEntry, shortIdOf } from "../git-history.ts";
+import { type GitHistory, type ServerEntry, shortIdOf } from "../git-history.ts";
 import type { Host } from "../hosts/host.ts";
 import { findMajority } from "../hosts/membership.ts";
 import { findUncommittedDeletions, ownHistoryOf, resolveServerList } from "./server-list.ts";
@@ -78,10 +79,10 @@ export function resolveCheckout(
   const isFrozen = later !== undefined && isClean;
   const isCurrent =
     !isFrozen && applied.history.length > 0 && records.every((each) => descendsFrom(applied, each));
-  const fromGit = (commits: GitHistory["commits"]): Baseline =>
-    (later === undefined ? matchServers(directory, commits, members, grantsIn) : null) ??
-    findFork(applied, commits, records, grantsIn);
-  const baseline = isCurrent || history === null ? applied : fromGit(history.commits);
+  const fromGit = (git: GitHistory): Baseline =>
+    (later === undefined ? matchServers(directory, git, members, grantsIn) : null) ??
+    findFork(applied, git.commits, records, grantsIn);
+  const baseline = isCurrent || history === null ? applied : fromGit(history);
   // A merge of applied.json can combine the revision of one side with the grants of the other.
   const recorded = records.find((each) => digestOf(each) === digestOf(baseline)) ?? EMPTY_RECORD;
   const grants = [...new Set([...baseline.grants, ...grantsIn(sourceOf(recorded))])];
@@ -142,7 +143,7 @@ const addressesOf = (servers: readonly ServerEntry[]): string =>
 /** Returns the servers' revision if Git has its files. A majority decides alone, and otherwise Git must have those of every server. */
 function matchServers(
   { baseline: applied, source }: ClusterDirectory,
-  commits: readonly Commit[],
+  { commits, otherAncestors }: GitHistory,
   members: readonly Host[],
   grantsIn: (files: Files) => readonly Grant[],
 ): Baseline | null {
@@ -150,8 +151,11 @@ function matchServers(
   const listed = new Set(members.flatMap(({ state }) => state.peers)).size;
   const agreed = findMajority(records, digestOf, Math.max(listed, records.length));
   const bases = agreed[0]?.history.length ? agreed : latestOf(records);
-  const isKnown = ({ content }: Revision): boolean =>
-    [source, ...commits.map((each) => each.source)].some((files) => contentOf(files) === content);
+  const ancestors = new Set([...commits.map(shortIdOf), ...otherAncestors]);
+  const isKnown = ({ content }: ServerRecord): boolean =>
+    records.some(
+      (each) => each.content === content && each.isCommitted && ancestors.has(each.commits[0] ?? ""),
+    ) || [source, ...commits.map((each) => each.source)].some((files) => contentOf(files) === content);
   const [base] = bases;
   if (base === undefined || ![...new Map(bases.map((each) => [each.content, each])).values()].every(isKnown))
     return null;

@@ -22,6 +22,7 @@ import {
   findReturningGrants,
   findStaleness,
   findUnexplainedMembers,
+  withSurvivingGrants,
 } from "./obstacles.ts";
 
 export type Revocation = {
@@ -140,7 +141,7 @@ export function compareEdit(
     ...problems.map(({ message }) => message),
     ...findHazards(directory, members, formats).added,
   ];
-  const obstacles = [
+  const faults = [
     ...findHiddenKeyFiles(directory),
     ...mistakes.map((message) => faultOf("invalid_configuration", null, message)),
     ...roster.conflicts,
@@ -149,6 +150,13 @@ export function compareEdit(
     ...findChangedLevels(source, members, formats),
     ...findMissingMajority(roster),
   ];
+  const surviving = members.flatMap((server) => {
+    const revoking = revocations.find((each) => each.server === server)?.grants;
+    return [...grantsOf(server.state.files, formats)].filter(
+      ([grant]) => !grants.has(grant) && !isRetired(grant) && revoking?.has(grant) !== true,
+    );
+  });
+  const obstacles = withSurvivingGrants(faults, new Map(surviving), formats);
   return { directory, revision, generation, commits, revocations, isPending, removesAccess, obstacles };
 }
 

@@ -2,6 +2,7 @@
  * Finds the settings that a server accepts, but that are almost certainly mistakes. An edit that adds one is refused. One that the
  * servers already have only causes a warning, because their configuration must keep working.
  */
+import { VERSION_DIRECTORY } from "../../../boundary/config.ts";
 import type { ClusterDirectory } from "../files/applied-state.ts";
 import { type Formats, renderFiles } from "../files/formats.ts";
 import { byCodeUnit, effectiveLinesOf, type Files, isHook, SERVER_FILE } from "../files/managed-files.ts";
@@ -44,7 +45,7 @@ function describeHazards(files: Files, formats: Formats): readonly string[] {
   );
   const isDeployed = (path: string): boolean =>
     path.startsWith("{}") || bases.some(({ roots }) => roots.some((root) => isWithin(path, root)));
-  const programs = hooks.flatMap(({ command: [program = "", ...words], directory = "{}" }) => {
+  const programs = hooks.flatMap(({ command: [program = "", ...words], directory = VERSION_DIRECTORY }) => {
     // An interpreter gets its script as an argument.
     const scripts = words.filter(
       (word) => isHook(word.replace(/^\.\//, "")) && files.has(word.replace(/^\.\//, "")),
@@ -57,7 +58,7 @@ function describeHazards(files: Files, formats: Formats): readonly string[] {
     ...overlaps,
     ...programs.map(
       (path) =>
-        `${SERVER_FILE} runs ${path} from the deployed files, so every deploy key could read the cluster key: put the program in hooks/, and name it as ${CONFIG_DIRECTORY}/hooks/NAME`,
+        `${SERVER_FILE} runs ${path} from the deployed files or a relative path, so it would fail, or let every deploy key read the cluster key: put the program in hooks/, and name it as ${CONFIG_DIRECTORY}/hooks/NAME`,
     ),
   ];
 }

@@ -55,7 +55,7 @@ export function findStaleness(
 }
 
 const UNSHALLOW =
-  "run `git fetch --unshallow`, or set `fetch-depth: 0` in GitHub Actions or `GIT_DEPTH: 0` in GitLab CI";
+  "clone without `--depth` and `--filter`, run `git fetch --unshallow`, or set `fetch-depth: 0` in GitHub Actions or `GIT_DEPTH: 0` in GitLab CI";
 
 /**
  * A shallow clone cannot tell a member whose line a commit has deleted from one that never had a line. Nor can it tell a
@@ -65,7 +65,13 @@ export function findUnexplainedMembers(
   { servers, baseline, history }: Checkout,
   roster: Roster,
 ): readonly Fault[] {
-  if (history?.isShallow !== true) return [];
+  if (history === null) return [];
+  // The same applies if the directory had another path, or if its cluster.yaml is encrypted.
+  const isUnreadable = history.otherAncestors.length > 0 || history.commits[0].isOpaque === true;
+  if (!history.isShallow && !isUnreadable) return [];
+  const [clone, remedy] = history.isShallow
+    ? ["this shallow clone", UNSHALLOW]
+    : ["its readable history", "run `ciruela setup --import`, commit the result, and repeat your edit"];
   const known = [...servers, ...baseline.servers.map(parseEntry)];
   const unknown = roster.listed.filter((address) => !known.some((each) => each.address === address));
   const present = [...roster.listed, ...[...roster.blank, ...roster.added].map(({ address }) => address)];
@@ -74,12 +80,12 @@ export function findUnexplainedMembers(
     .filter((address) => !present.includes(address) && listsRemovedServer(history.commits[0], address));
   const causes = [
     unknown.length > 0 &&
-      `does not list ${unknown.join(", ")}, and this shallow clone does not show whether a commit has deleted that line`,
+      `does not list ${unknown.join(", ")}, and ${clone} does not show whether a commit has deleted that line`,
     removed.length > 0 &&
-      `lists ${removed.join(", ")} after a removal, and this shallow clone does not show whether a commit has added that line again`,
+      `lists ${removed.join(", ")} after a removal, and ${clone} does not show whether a commit has added that line again`,
   ];
   return causes.flatMap((cause) =>
-    cause === false ? [] : faultOf("stale_checkout", null, `${CLUSTER_FILE} ${cause}: ${UNSHALLOW}`),
+    cause === false ? [] : faultOf("stale_checkout", null, `${CLUSTER_FILE} ${cause}: ${remedy}`),
   );
 }
 
@@ -169,4 +175,19 @@ export function findChangedLevels(
     host: null,
     message: `configs/${name}.yaml changes num-levels, which would hide its deployed paths: add another base directory, or remove this one first`,
   }));
+}
+
+/** Adds to a refusal the keys and tokens that the checkout does not have, because its user may believe them to be revoked. */
+export function withSurvivingGrants(
+  [first, ...others]: readonly Fault[],
+  surviving: ReadonlyMap<Grant, string>,
+  formats: Formats,
+): readonly Fault[] {
+  if (first === undefined) return [];
+  const names = Array.from(surviving, ([grant, line]) => describeGrant(grant, line, formats));
+  const suffix =
+    names.length === 0
+      ? ""
+      : `. The servers still accept what this checkout does not have: ${names.join(", ")}`;
+  return [{ ...first, message: first.message + suffix }, ...others];
 }

@@ -39,6 +39,8 @@ export type ServerRecord = Revision & {
   readonly revokedSince: readonly string[];
   /** The applied commit of the cluster directory, followed by those that it supersedes. */
   readonly commits: readonly string[];
+  /** True if the first of `commits` has exactly the files of this revision. */
+  readonly isCommitted: boolean;
   /** Who has applied the revision, and when. Only messages use it. */
   readonly origin: string;
   /** Every removal of a server, as `server-list.ts` describes. */
@@ -47,8 +49,8 @@ export type ServerRecord = Revision & {
   readonly leaving: readonly string[];
 };
 
-/** The fields that 1.0.0-alpha.5 does not write. It ignores them, and drops them from a server's record with each edit. */
-export const OPTIONAL_FIELDS = { commits: [], origin: "", removals: [], leaving: [] };
+/** The fields that earlier releases do not write. They ignore them, and drop them from a server's record with each edit. */
+export const OPTIONAL_FIELDS = { commits: [], isCommitted: false, origin: "", removals: [], leaving: [] };
 const NO_REVISION = { history: [], content: "", revoked: [], hashes: {}, removals: [] };
 export const EMPTY_BASELINE: Baseline = { ...NO_REVISION, grants: [], servers: [], imported: [] };
 export const EMPTY_RECORD: ServerRecord = {

@@ -45,7 +45,7 @@ function findPlatformFault(machine: Host, all: readonly Host[]): Fault | null {
 export function findUnavailability(machine: Host): Fault | null {
   const { state, label: host } = machine;
   const owner = state.lockOwner === "" ? "" : ` (${state.lockOwner})`;
-  const locked = `another \`ciruela setup\` is connected to this host${owner}: wait for it, or end the process that holds /run/ciruela-setup.lock`;
+  const locked = `another \`ciruela setup\` is connected to this host${owner}: wait for it, or end the process that /run/ciruela-setup.lock names; a client that has lost its connection frees the lock within two minutes`;
   if (!machine.isLocked) return { reason: "setup_running", host, message: locked };
   // An operator may have stopped it on purpose, for example to restore a backup.
   const isDown = isMember(machine) && !state.isRunning && state.pending === null;

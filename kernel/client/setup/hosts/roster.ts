@@ -39,8 +39,11 @@ export type Roster = {
   readonly additionFaults: readonly Fault[];
   /** The running members that the edit removes. */
   readonly leaving: readonly Server[];
-  /** The other hosts that the edit removes. */
-  readonly dead: readonly (AbsentHost & { readonly isReached: boolean })[];
+  /** The other hosts that the edit removes. `survival` says why one may be running, although setup cannot uninstall it. */
+  readonly dead: readonly (AbsentHost & {
+    readonly isReached: boolean;
+    readonly survival: readonly Fault[];
+  })[];
   /** The addresses that were removed earlier, but that some members still list. */
   readonly gone: readonly string[];
   readonly conflicts: readonly Fault[];
@@ -151,6 +154,9 @@ export function takeRoster(
           faults: isListed ? [fault] : ours.length + wanted.length === 0 ? faults : [],
           server: member,
           isReached: server !== null,
+          survival: faults.filter(
+            ({ isAlive }) => isAlive === true || (machine !== null && ours.includes(machine)),
+          ),
         });
         continue;
       }

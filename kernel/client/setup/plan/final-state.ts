@@ -44,7 +44,7 @@ export function findUnfinishedRevocations({ roster: { members, blank, gone }, fo
 export function findRemainingAccess(
   steps: readonly Step[],
   servers: readonly Server[],
-  { formats, request }: Pick<SetupState, "formats" | "request">,
+  { formats, request, discovery }: Pick<SetupState, "formats" | "request" | "discovery">,
 ): readonly Warning[] {
   const revoked = findSteps(steps, "revoke").flatMap(({ writes }) =>
     writes.flatMap(({ grants }) => [...grants.keys()]),
@@ -74,13 +74,16 @@ export function findRemainingAccess(
   const unreached = new Set(
     findSteps(steps, "save_servers").flatMap((step) => (hasNewKey ? [] : step.unreached)),
   );
+  const causeAt = (address: string): string =>
+    discovery.unreachable.find(({ names }) => names.includes(address))?.faults[0]?.message ??
+    "it belongs to another cluster";
   return [
     ...messages.map((message): Warning => ({ reason: "key_still_accepted", message })),
     ...Array.from(
       unreached,
       (address): Warning => ({
         reason: "key_left_behind",
-        message: `${address} was removed without its help, and may still have the cluster key: if it could return or was stolen, ${rotation}`,
+        message: `${address} was removed without its help, and may still have the cluster key: if it could return or was stolen, ${rotation} (${causeAt(address)})`,
       }),
     ),
   ];

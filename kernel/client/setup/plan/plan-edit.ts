@@ -13,6 +13,7 @@ import { parseEntry, type ServerRecord } from "../files/applied-state.ts";
 import { type Formats, renderFiles, withGeneratedFiles } from "../files/formats.ts";
 import { fileOf, grantsOf, idOf, PEERS_NAME, withoutGrants } from "../files/grants.ts";
 import { byCodeUnit, changedNames, hashesOf, hashOf, isHook } from "../files/managed-files.ts";
+import { shortIdOf } from "../git-history.ts";
 import { withChanges } from "../hosts/file-changes.ts";
 import {
   CONFIG_DIRECTORY,
@@ -71,7 +72,10 @@ export function updateOf(
     (name) => isHook(name) && !/[1357]/.test(configuration.get(`${CONFIG_DIRECTORY}/${name}`)?.mode ?? "755"),
   );
   const hashes = hashesOf(wanted);
+  const isDirty = history !== null && changedNames(history.commits[0].source, source).length > 0;
+  const isCommitted = history !== null && !isDirty && commits[0] === shortIdOf(history.commits[0]);
   const isRecorded =
+    (record.isCommitted || !isCommitted) &&
     record.generation === generation &&
     JSON.stringify([record.hashes, record.commits]) === JSON.stringify([hashes, commits]) &&
     baseline.removals.every((each) => record.removals.includes(each));
@@ -86,7 +90,6 @@ export function updateOf(
   const restarts = hasFailed
     ? changed.length > 0
     : isRunning && (movesTrees || changed.includes(DROP_IN_FILE));
-  const isDirty = history !== null && changedNames(history.commits[0].source, source).length > 0;
   const commit =
     history === null
       ? ""
@@ -98,6 +101,7 @@ export function updateOf(
     hashes,
     revokedSince: [],
     commits,
+    isCommitted,
     origin: origin + commit,
     removals: baseline.removals,
     leaving: record.leaving,

@@ -13,6 +13,7 @@ import { findUnsuitableHosts } from "../hosts/host-checks.ts";
 import { filesWithPeersOf, POLKIT_RULE_FILE, type Server } from "../hosts/host.ts";
 import { isMember, selectNewest, lists } from "../hosts/membership.ts";
 import { findMissedServers } from "../hosts/roster.ts";
+import { dependsOnDefaults, findUnplacedHooks } from "../install/changed-defaults.ts";
 import { mergeConfiguration } from "../install/configuration.ts";
 import { findNeededFiles, inheritConfiguration } from "../install/inherit-configuration.ts";
 import {
@@ -32,12 +33,12 @@ const EARLIER_RULE_RELEASE = "1.0.0-alpha.5";
 
 /**
  * An upgrade precedes the edit, which may need the new release. A downgrade follows it, because it may remove a setting
- * that the older release rejects. But a server whose installation is incomplete cannot validate the edit.
+ * that the older release rejects, and so does an upgrade that may need the edit to state an earlier default. But a server whose installation is incomplete cannot validate the edit.
  */
-export function installsBeforeEdit({ roster, request }: Draft): boolean {
+export function installsBeforeEdit({ roster, request, formats }: Draft): boolean {
   const members = roster.members.filter(({ state }) => state.pending !== "join");
   if (findMissedServers(roster).length > 0) return false;
-  return members.some((each) => needsDowngrade(each, request))
+  return members.some((each) => needsDowngrade(each, request)) || dependsOnDefaults(members, request, formats)
     ? members.some(({ state }) => state.isHalfInstalled)
     : request.upgrades && members.some((each) => needsProgram(each, request));
 }
@@ -62,7 +63,11 @@ export function planUpgrades(draft: Draft, servers: readonly Server[]): Outcome 
   const needy = servers.filter((each) => needsProgram(each, request));
   const unusable = needy.length === 0 ? null : findReleaseFault(request);
   if (unusable !== null) return [unusable];
-  const refusals = [...needy.flatMap((each) => findProgramFault(each, servers, request) ?? []), ...faults];
+  const refusals = [
+    ...needy.flatMap((each) => findProgramFault(each, servers, request) ?? []),
+    ...(needy.length === 0 ? [] : findUnplacedHooks(members, request, draft.formats)),
+    ...faults,
+  ];
   if (refusals.length > 0) return refusals;
   if (unscheduled(draft, "check_requirements", servers).length > 0)
     steps.push({ kind: "check_requirements", servers, configuration, joins });
@@ -98,7 +103,10 @@ function installationOf(server: Server, { request }: Draft): Installation {
   return {
     server,
     program: needsProgram(server, request) ? (findFittingProgram(server, request.programs) ?? null) : null,
-    checksConfiguration: isMember(server) && needsDowngrade(server, request),
+    checksConfiguration:
+      isMember(server) &&
+      server.state.pending !== "join" &&
+      server.state.version !== releaseToInstall(request),
   };
 }
 

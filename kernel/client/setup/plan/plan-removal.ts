@@ -5,8 +5,9 @@ import { peerGrantOf, withoutGrants } from "../files/grants.ts";
 import { byCodeUnit } from "../files/managed-files.ts";
 import type { ServerEntry } from "../git-history.ts";
 import { filesWithPeersOf, type Server } from "../hosts/host.ts";
+import type { Roster } from "../hosts/roster.ts";
 import { changesFiles, createWrite, serversOf, type StepOf } from "../steps.ts";
-import { addStep, type Draft, scheduled, unscheduled } from "./draft.ts";
+import { addStep, type Draft, type Outcome, scheduled, unscheduled } from "./draft.ts";
 
 /** Returns a server's record for the transaction that deletes these addresses from its `peers.txt`. */
 export function withDelisted(
@@ -29,12 +30,26 @@ export function withDelisted(
   };
 }
 
+/** Returns the removed servers that are not dead, but cannot be uninstalled. Their removal stays unfinished, unless the user gives them up. */
+function selectSurvivors({ roster, request }: Draft): Roster["dead"] {
+  return request.overwrites ? [] : roster.dead.filter(({ survival }) => survival.length > 0);
+}
+
+export function findSurvivors(draft: Draft): Outcome {
+  const remedy =
+    "The others no longer list this server, but it is not dead, and may still have the cluster key and fetch deployments. If it has been reinstalled or stolen, give it up with --overwrite, and then run `ciruela setup --rotate-key`";
+  return selectSurvivors(draft).flatMap(({ survival }) =>
+    survival.map((fault) => ({ ...fault, message: `${fault.message}. ${remedy}` })),
+  );
+}
+
 /** Lets the members forget the removals that are complete, so that no later setup logs in to those hosts. */
 export function planRemovalEnd(draft: Draft, members: readonly Server[]): void {
   const { roster, checkout } = draft;
   const history = checkout?.history ?? null;
   const known = checkout?.baseline.removals ?? [];
   const unfinished = findUnfinishedRemovals(roster.members);
+  const survivors = selectSurvivors(draft).map(({ address }) => address);
   const dead = roster.dead.map(({ address }) => address);
   const uninstalled = scheduled(draft, "uninstall").flatMap(({ servers }) =>
     servers.map(({ address }) => address),
@@ -54,10 +69,11 @@ export function planRemovalEnd(draft: Draft, members: readonly Server[]): void {
     const { record } = server.state;
     const next = {
       ...record,
-      leaving: record.leaving.filter(isPending),
+      leaving: [...new Set([...record.leaving.filter(isPending), ...survivors])],
       removals: [...record.removals, ...unrecorded],
     };
-    const isSame = next.leaving.length === record.leaving.length && unrecorded.length === 0;
+    const isSame =
+      next.leaving.toSorted().join() === record.leaving.toSorted().join() && unrecorded.length === 0;
     return isSame || !server.isLocked ? [] : createWrite(server, new Map(), new Map(), next);
   });
   addStep(draft, { kind: "finish_removal", servers: serversOf(writes), writes });
@@ -93,7 +109,9 @@ export function planServerList(draft: Draft, addresses: readonly string[], serve
     scheduled(draft, "save_servers").some((step) => addresses.every((each) => step.addresses.includes(each)))
   )
     return;
-  const unreached = draft.roster.dead.filter(({ isReached }) => !isReached).map(({ address }) => address);
+  const unreached = draft.roster.dead
+    .filter((each) => !each.isReached && !selectSurvivors(draft).includes(each))
+    .map(({ address }) => address);
   const { baseline, servers: listed } = draft.checkout;
   const leaving = findUnfinishedRemovals(draft.roster.members).filter((each) => addresses.includes(each));
   const removals = selectOwnRemovals(

@@ -27,7 +27,7 @@ import { findRemainingAccess, findUnfinishedRevocations } from "./final-state.ts
 import { afterUpdate, planConfiguration, planRevocations, planValidation } from "./plan-edit.ts";
 import { installsBeforeEdit, planJoins, planPolkitRules, planUpgrades } from "./plan-installation.ts";
 import { planKeyChange, planKeyRepair, planPin } from "./plan-keys.ts";
-import { planRemovalEnd, planRetirement, planServerList } from "./plan-removal.ts";
+import { findSurvivors, planRemovalEnd, planRetirement, planServerList } from "./plan-removal.ts";
 
 export type Plan = {
   readonly steps: readonly Step[];
@@ -149,7 +149,8 @@ function planChanges(draft: Draft, edit: Edit | null, hosts: readonly Server[]):
     ...(roster.members.length === 0 ? roster.additionFaults : []),
     ...(edit === null ? roster.dead.flatMap(({ faults }) => faults) : []),
   ];
-  if (missed.length > 0) return planWithoutAll(draft, edit !== null, missed);
+  if (missed.length > 0)
+    return [...planWithoutAll(draft, edit !== null, missed), ...(edit === null ? [] : findSurvivors(draft))];
   const cluster = hosts.map((each) => afterUpdate(each, draft));
   const faults = cluster.length === 0 ? [] : planUpgrades(draft, cluster);
   if (faults.length > 0 || findSteps(draft.steps, "create_configuration").length > 0) return faults;
@@ -178,7 +179,7 @@ function planChanges(draft: Draft, edit: Edit | null, hosts: readonly Server[]):
     members,
   );
   if (edit !== null) planRemovalEnd(draft, members);
-  return planKeyChange(draft, { ...roster, members, blank: [], listed }, []);
+  return [...planKeyChange(draft, { ...roster, members, blank: [], listed }, []), ...findSurvivors(draft)];
 }
 
 /** Gives the current cluster key to the members that have missed a rotation, and returns the faults of those that may not get it. */

@@ -3,9 +3,9 @@
  *
  * @module-tag alone
  */
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { beforeEach, describe, expect, test } from "vitest";
+import { beforeEach, describe, expect, test, vi } from "vitest";
 import { commit, git } from "../../../../support/git-repository.ts";
 import {
   append,
@@ -224,4 +224,85 @@ test("a key file that Git ignores is an error in a clone, which an import correc
     expect(readFileSync(join(DIRECTORY, "master.key"), "utf8")).toContain(OPS);
   });
   expect(holders(OPS)).toEqual([1, 2, 3]);
+});
+
+describe("a CI job that cannot read earlier files", () => {
+  test("revokes a key whose file a filter encodes", async () => {
+    writeFileSync(join(root, ".gitconfig"), '[filter "secret"]\nclean = gzip -n\nsmudge = gzip -d\n');
+    writeFileSync(".gitattributes", "*.key filter=secret\n");
+    const withFilter = (...words) => run("-c", `include.path=${join(root, ".gitconfig")}`, ...words);
+    const job = async () => {
+      withFilter("commit", "-qam", "edit");
+      const [own, checkout] = [process.cwd(), mkdtempSync(join(root, "job-"))];
+      withFilter("clone", "-q", ".", checkout);
+      process.chdir(checkout);
+      await succeed().finally(() => process.chdir(own));
+    };
+    withFilter("add", ".gitattributes");
+    append("master.key", EXTRA);
+    await job();
+    remove("master.key", EXTRA);
+    await job();
+    expect(holders(EXTRA)).toEqual([]);
+  });
+
+  test("revokes a key in the commit that moves the project, and names it without Git", async () => {
+    append("master.key", EXTRA);
+    await push();
+    remove("master.key", EXTRA);
+    mkdirSync("site");
+    run("mv", "ciruela.yaml", "ciruela-clusters", "site");
+    commit(".");
+    await inClone(async () => {
+      rmSync(".git", { recursive: true });
+      process.chdir("site");
+      await expectRefusal(YES, "stale_checkout", /still accept .*\(extra\) in master\.key/);
+    });
+    await inClone(() => (process.chdir("site"), succeed()));
+    expect(holders(EXTRA)).toEqual([]);
+  });
+});
+
+describe("a removed server", () => {
+  const delist = () => (edit("cluster.yaml", (text) => text.replace(/.*web3.*\n/, "")), commit("."));
+
+  test.each(["rejected", "unreachable"])(
+    "that runs, but whose login is %s, is uninstalled by a later job",
+    async (login) => {
+      delist();
+      web(3).login = login;
+      for (const attempt of ["first", "repeated"]) {
+        const { status, stderr } = await inClone(() => setup(YES));
+        expect([status, peers(1)], attempt).toEqual([69, "web1,web2"]);
+        expect(stderr).toMatch(/cannot log in.* it is not dead/);
+      }
+      web(3).login = null;
+      await inClone(succeed);
+      expect([web(3).service, web(3).read("cluster.key")]).toEqual(["inactive", undefined]);
+    },
+  );
+
+  test("that rejects the login stays unfinished in the same checkout, until the user gives it up", async () => {
+    delist();
+    web(3).login = "rejected";
+    expect([(await setup(YES)).status, (await setup(YES)).status]).toEqual([69, 69]);
+    expect((await succeed({ yes: true, overwrites: true })).stderr).toMatch(
+      /without its help.*Permission denied/,
+    );
+    await succeed();
+  });
+
+  test("makes a CI job name the hosts to commit", async () => {
+    delist();
+    vi.stubEnv("CI", "true");
+    expect((await inClone(succeed)).stderr).toMatch(
+      /warning: the committed ciruela.yaml has outdated `hosts`/,
+    );
+  });
+});
+
+test("a dry run reports an invalid file before it needs a login", async () => {
+  append("server.yaml", "keep-verions: 1\n");
+  for (const n of [1, 2, 3]) web(n).login = "rejected";
+  await expectRefusal({ dryRun: true }, "invalid_configuration", /server.yaml:\d+.*keep-verions/);
 });

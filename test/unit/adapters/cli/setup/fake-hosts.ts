@@ -1,6 +1,6 @@
 /** In-memory hosts that interpret the steps of `remote.sh` and `configure.sh`. The system tests run the real scripts. */
 import { createHash } from "node:crypto";
-import { fail } from "../../../../../adapters/cli/setup/failure.ts";
+import { fail, failAlive } from "../../../../../adapters/cli/setup/failure.ts";
 
 export const VERSION = "2.0.0";
 const base64 = (text) => Buffer.from(text).toString("base64");
@@ -13,6 +13,8 @@ class FakeHost {
   version = VERSION;
   starts = 0;
   isOn = true;
+  /** `rejected` or `unreachable`, for a host that is on. */
+  login = null;
   isLocked = false;
   hasSite = false;
   health = "HTTP/1.1 200 OK\r\n\r\n";
@@ -113,7 +115,9 @@ export class FakeShell {
 
   async attempt([step, ...args]) {
     await Promise.resolve();
-    if (!this.host?.isOn) fail("ssh_failed", this.destination, "cannot log in");
+    if (this.host?.login === "rejected")
+      failAlive("ssh_failed", this.destination, "cannot log in (Permission denied)");
+    if (!this.host?.isOn || this.host.login !== null) fail("ssh_failed", this.destination, "cannot log in");
     const [query, change] = [queriesOf(this.host, this.name)[step], changesOf(this.host)[step]];
     if (world.stepsLeft === 0) throw new Error("killed");
     if (change !== undefined) world.stepsLeft--;

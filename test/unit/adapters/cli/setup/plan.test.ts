@@ -194,8 +194,31 @@ describe("the plan", () => {
   });
 
   test("upgrades only older servers, and none with --no-upgrade", () => {
-    expect(plan([member(1, OLD), member(2)])).toEqual(["upload web1 own", "upgrade web1"]);
+    expect(plan([member(1, OLD), member(2)])).toEqual(["upload web1 own+check", "upgrade web1"]);
     expect(plan([member(1, OLD), member(2)], { upgrades: false })).toEqual([]);
+  });
+
+  test("upgrades or extends a cluster whose hooks ran in the deployed files only once their directory is stated", () => {
+    const old = (settings) =>
+      member(1, { version: "1.0.0-alpha.7", files: new Map([["server.yaml", settings]]) });
+    expect(() => plan([old("check: [ls, index.html]")])).toThrow(/hook-directory: empty/);
+    expect(() => plan([old("after: /bin/true"), member(2)])).toThrow(/hook-directory: empty/);
+    expect(plan([old("check: ls")], { upgrades: false })).toEqual([]);
+    for (const settings of [
+      "check: ls\nhook-directory: none",
+      "check: ls\nhook-directory: empty",
+      "restart: [a.service]",
+    ])
+      expect(plan([old(settings)])).toContain("upgrade web1");
+  });
+
+  test("applies an edit before an upgrade that may need it to state the mode", () => {
+    const installsFirst = (settings) => {
+      const members = [member(1, { version: "1.0.0-alpha.7", files: new Map([["server.yaml", settings]]) })];
+      const request = { version: "2.0.0", programs: [EXECUTABLE], upgrades: true };
+      return installsBeforeEdit({ roster: { members, absent: [], blank: [], added: [] }, request, formats });
+    };
+    expect(["zone: a", "mode: mixed"].map(installsFirst)).toEqual([false, true]);
   });
 
   test("replaces another build of the same release", () => {
@@ -219,8 +242,8 @@ describe("the plan", () => {
     const both = { programs: [PACKAGE, EXECUTABLE] };
     expect(() => plan(old("package"))).toThrow(/amd64 package of 2.0.0/);
     expect(() => plan(old("other"), both)).toThrow(/setup did not install/);
-    expect(plan(old("package"), both)).toContain("upload web1 deb");
-    expect(plan(old("setup"), both)).toContain("upload web1 own");
+    expect(plan(old("package"), both)).toContain("upload web1 deb+check");
+    expect(plan(old("setup"), both)).toContain("upload web1 own+check");
   });
 
   test("names the executable that another architecture needs, and uses it", () => {

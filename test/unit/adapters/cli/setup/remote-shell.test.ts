@@ -168,3 +168,24 @@ test.each([
   await expect(connectWithSudo(body).shell.becomeRoot(ask)).rejects.toThrow(advice);
   expect(ask).toHaveBeenCalledTimes(prompts);
 });
+
+test("keeps its lock while the client is idle, and frees it if an upload stalls", async () => {
+  const lockFile = join(mkdtempSync(join(tmpdir(), "ciruela-lock-")), "lock");
+  onTestFinished(() => rmSync(join(lockFile, ".."), { recursive: true }));
+  const withLockFile = `sed -u 's|^lock_file=.*|lock_file=${lockFile}|'`;
+  // This link stops forwarding in the middle of the first upload, but stays open.
+  const { shell: lost } = connect(`{ ${withLockFile} | sed -u '/ 5 .cat.; }$/q'; sleep 30; } | bash`);
+  expect(await lost.lock(0, 3)).toBe(true);
+  const { shell: next } = connect(`${withLockFile} | bash`);
+  expect(await next.lock(4)).toBe(false);
+  void lost.attempt(["cat"], Buffer.from("input")).catch(() => {});
+  expect(await next.attempt(["lock", "20", "next"])).toMatchObject({ ok: true });
+});
+
+test("shows the message of a forced command, and takes its host for alive", async () => {
+  const { shell } = connect("echo 'Please login as the user admin.'; exit 142");
+  const { faults } = await shell.attempt(["true"]).catch((error) => error);
+  expect(faults).toMatchObject([
+    { isAlive: true, message: expect.stringContaining("login as the user admin") },
+  ]);
+});
