@@ -100,7 +100,7 @@ type ReleaseMix = {
 
 async function startServers(rig: ClusterRig, mode: string, servers: readonly string[]): Promise<void> {
   const masterKeys = [rig.publicKey, rig.newKey("ci").publicLine];
-  const hook = (file: string): string => `[sh, -c, 'echo looking for ${file}; test ! -e ${file}']`;
+  const hook = (file: string): string => `[sh, -c, 'echo looking for ${file}; test ! -e {}/${file}']`;
   const settings = `keep-versions: 2\ncheck: ${hook("refuse")}\nafter: ${hook("fail")}\n`;
   for (const [at, programs] of servers.entries()) {
     const server = at + 1;

@@ -167,12 +167,6 @@ export function printNotice(
     case "expiry_cancelled":
     case "cleanup_before_expiry":
       return printExpiryWarning(reporter, path, notice);
-    case "files_unchecked":
-      return warn(
-        "sensitive_unchecked",
-        `could not read ${id(notice.image)} in time to check it for secrets, such as private keys`,
-        notice.image,
-      );
     case "restored_as_kept":
       return warn(
         "not_retained",

@@ -588,7 +588,7 @@ export const UPLOAD_OUTCOME_TEXTS = {
   source: "the source no longer has all blocks",
   hook: "the servers have the version, but the `after` hook failed on at least one",
   may_not_read:
-    "--confirm needs read access to this path, which none of your keys has: add a key with -i, or omit --confirm",
+    "a server that refuses your keys cannot confirm the version, and one before 1.0.0-alpha.8 needs read access for that: add a key with -i, or omit --confirm",
   no_majority: "too few servers became available for a vote before the deadline, so nothing was changed",
   canary_left:
     "a canary server has left the cluster, so the rollout cannot finish: deploy again, or run `ciruela release stop -d PATH`",

@@ -72,10 +72,6 @@ export const WARNING_REASONS = {
     "`status` found a deleted or expired path on a server that does not support records",
     "upgrade the servers that the message names",
   ],
-  sensitive_unchecked: [
-    "the version to restore could not be read in time, so it was not checked for sensitive files",
-    "review its files with `ciruela diff` or `ciruela ls`",
-  ],
   repeated_option: [
     "an option that takes one value was given different values, and only the last one is used",
     "remove the others, or run the command once for each value",

@@ -16,7 +16,8 @@ import type { UploadTransfer } from "../upload/state.ts";
 import { buildIdOfTree } from "./build-ids.ts";
 import { findHookVerdict } from "./hook-verdict.ts";
 import { containsBuild, lineageOf } from "./lineage.ts";
-import { atPlaces, isDown, observePath } from "./observe.ts";
+import { isDown } from "../survey/survey.ts";
+import { atPlaces, observePath } from "./observe.ts";
 import type { Continuation, PathView, Place } from "./outcome.ts";
 import type { DeploymentRequest, DeploymentRun } from "./request.ts";
 

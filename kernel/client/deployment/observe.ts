@@ -11,7 +11,7 @@ import { parseListedVersions, parseMissingVersion, parseUnchangedSince } from ".
 import { mergeReleaseHistories } from "../survey/release-history.ts";
 import { ROLLOUT_SURVEY_TIMEOUT_MS } from "../survey/release-plan.ts";
 import type { SurveyedServer } from "../survey/state.ts";
-import { readableAddressesOf } from "../survey/survey.ts";
+import { isDown, readableAddressesOf } from "../survey/survey.ts";
 import {
   type UpdateRoutine,
   remainingTime,
@@ -122,11 +122,6 @@ export function knownServersOf(view: PathServers): Required<Pick<UploadJob, "pee
   // If no server has responded, the fault may lie with our own connection.
   const down = (view.responding.length === 0 ? [] : view.silent).filter(isDown);
   return { peers: fallbacksOf(view), down: down.flatMap(({ addresses }) => addresses) };
-}
-
-/** Returns true if a silent server is not slow, has not refused our keys, and is not seen by its peers. */
-export function isDown({ isUntried, silence, refusesKeys }: SurveyedServer): boolean {
-  return !isUntried && !refusesKeys && (silence?.contact ?? "unreachable") === "unreachable";
 }
 
 /**

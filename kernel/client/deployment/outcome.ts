@@ -249,7 +249,6 @@ export type DeploymentNotice =
   | { readonly kind: "rollback_completed"; readonly image: ImageId; readonly reverted: ImageId }
   | { readonly kind: "expiry_inherited"; readonly expires: number }
   /** The index of the target could not be read in time, so its files were not checked. */
-  | { readonly kind: "files_unchecked"; readonly image: ImageId }
   /** The target is signed again as it was kept, although the current version has other retained files. */
   | { readonly kind: "restored_as_kept"; readonly cause: RestoreObstacle }
   /** The steps of `retain` have ended, and the reports that were withheld can be shown. */

@@ -78,6 +78,7 @@ export {
   type SilenceReport,
 } from "../../boundary/status/server-status.ts";
 export { unlistedEntryPointsOf } from "./unlisted-entry-points.ts";
+export { type PageRoute, pageRouteOf } from "./page-route.ts";
 export { foldReleases } from "./fold-releases.ts";
 export { surveyResults } from "./merge-results.ts";
 export type { ServerHolding, SurveyedServer, SurveyConfig, SurveyState } from "./state.ts";
@@ -466,4 +467,9 @@ function addServer(state: SurveyState, address: Address, name: string): void {
     unchangedSince: null,
     listings: new Map(),
   });
+}
+
+/** Returns true if a silent server is not slow, has not refused our keys, and is not seen by its peers. */
+export function isDown({ isUntried, silence, refusesKeys }: SurveyedServer): boolean {
+  return !isUntried && !refusesKeys && (silence?.contact ?? "unreachable") === "unreachable";
 }

@@ -9,9 +9,7 @@ import { PAIR_SIZE } from "../../core/model/confirm-requirement.ts";
 import { keyOf, type VPath } from "../../core/model/ids.ts";
 import type { PublicKey } from "../../signatures/public-key.ts";
 import { splitServers } from "../records/commands.ts";
-import { type PageRoute, pageRouteOf } from "../survey/page-route.ts";
-import type { SurveyedServer } from "../survey/state.ts";
-import { isDown } from "../deployment/observe.ts";
+import { isDown, type PageRoute, pageRouteOf, type SurveyedServer } from "../survey/survey.ts";
 import { awaitTask, runTask, startTask, type TaskOf, type UpdateRoutine } from "./routine.ts";
 
 const SURVEY_TIMEOUT_MS = 10_000;

@@ -29,7 +29,7 @@ test.each([["docs/cluster.md", "keep-recent"]])(
 );
 
 test.each([
-  ["docs/rollouts.md", "check-site"],
+  ["docs/rollouts.md", "check"],
   ["docs/security.md", "tls-certificate"],
   ["docs/teams.md", "directories"],
   ["docs/reference/modification-times.md", "directories"],

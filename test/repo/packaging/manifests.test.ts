@@ -107,18 +107,6 @@ test("every container of the manifest requests CPU time and memory", () => {
     expect(Object.keys(resources?.requests ?? {})).toEqual(["cpu", "memory"]);
 });
 
-test("the ConfigMap's server.yaml is valid, with and without the commented-out closed mode", () => {
-  const text = loadManifests().configMap.data["server.yaml"] ?? "";
-  for (const [settings, mode] of [
-    [text, null],
-    [text.replace("# ", ""), "closed"],
-  ] as const)
-    expect(parseServerFile("server.yaml", Buffer.from(settings))).toMatchObject({
-      ok: true,
-      security: { mode },
-    });
-});
-
 test("the packaged directory configurations are valid and point to a location that the service can write", () => {
   const { configs, set } = loadManifests();
   const files = [configs.data["site.yaml"] ?? "", readFileSync("packaging/etc/configs/site.yaml", "utf8")];

@@ -131,10 +131,10 @@ export class ClusterRig extends ServerProcesses {
     return { PATH: process.env["PATH"], ...isolated, ...more };
   }
 
-  /** Writes an executable shell script and returns its path. */
+  /** Writes an executable shell script and returns its path. As a hook, it runs among the deployed files. */
   script(text: string): string {
     const file = this.path(`script-${this.#scripts++}`);
-    writeFileSync(file, `#!/bin/sh\n${text}\n`, { mode: 0o755 });
+    writeFileSync(file, `#!/bin/sh\ncd "\${CIRUELA_DIR:-.}" || exit\n${text}\n`, { mode: 0o755 });
     return file;
   }
 

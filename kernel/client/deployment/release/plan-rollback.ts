@@ -22,7 +22,7 @@ import type { SurveyedServer } from "../../survey/state.ts";
 import { minimumConfirmations, PAIR_SIZE } from "../../../core/model/confirm-requirement.ts";
 import { buildIdOf } from "../build-ids.ts";
 import { filterTrustedVersions, type HistoryVersion, type VersionHistory } from "../history.ts";
-import { isDown } from "../observe.ts";
+import { isDown } from "../../survey/survey.ts";
 import type { DeploymentNotice, NotLiveOutcome, ReleasePlan, ChangedBuild } from "../outcome.ts";
 import { isVersionInFlight } from "./contested-rollback.ts";
 import type { FaultyVersion } from "./faulty-version.ts";

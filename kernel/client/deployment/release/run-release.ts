@@ -4,6 +4,7 @@
  * Normally they only sign it again. If that would drop files that the current version retains, they deploy its build
  * with the current version's `retain` settings instead.
  */
+import type { ByteString } from "../../../core/base/text.ts";
 import { ownTreeOf } from "../../../core/index/retain-manifest.ts";
 import type { RootName } from "../../../storage/io/syscall-types.ts";
 import {
@@ -44,9 +45,12 @@ import type { ReleaseRequest } from "./planned-release.ts";
 
 /** The check of a target's files must not hold up an emergency. */
 const CHECK_TIMEOUT_MS = 3_000;
+/** A version that the user has not named is refused unless its index arrives, so a large one needs time on a slow link. */
+const EXPOSURE_CHECK_TIMEOUT_MS = 30_000;
 const ARRIVAL_WAIT_MS = 2_000;
 const SLOW_SURVEY_MS = 2_000;
 const POLL_MS = 100;
+const ROOT = "/" as ByteString;
 
 export function runRelease(
   run: DeploymentRun,
@@ -110,10 +114,8 @@ function* attemptRelease(
 
   const method = classifyRestore(plan.history, target, plan.job);
   const current = method.kind === "compare" ? method.current : null;
-  const deadlineMs = Math.min(
-    current ? ROLLBACK_WAIT_MS : CHECK_TIMEOUT_MS,
-    (yield* remainingTime(run.deadline)) / 2,
-  );
+  const checkMs = request.to === null ? EXPOSURE_CHECK_TIMEOUT_MS : CHECK_TIMEOUT_MS;
+  const deadlineMs = Math.min(current ? ROLLBACK_WAIT_MS : checkMs, (yield* remainingTime(run.deadline)) / 2);
   const prefetched = yield* awaitPrefetched(prefetch, target);
   const delta = prefetched && { last: prefetched.text };
   const reading = current && (yield* startTask("index", { version: current, deadlineMs, ...delta }));
@@ -122,15 +124,15 @@ function* attemptRelease(
     (target.sources.length === 0 ? null : yield* runTask("index", { version: target, deadlineMs }));
   const tree = kept?.ok === true ? kept.index : null;
   if (request.to === null && kept !== null) {
-    if (!kept.ok) host.notify(place, { kind: "files_unchecked", image: target.image });
-    else {
-      const exposure = yield* checkExposure(
-        run,
-        { place, version: target, read: kept, tree: kept.index },
-        place,
-      );
-      if (exposure !== null) return refuse(place, exposure);
-    }
+    const unchecked = {
+      guard: "sensitive",
+      version: target,
+      files: [{ path: ROOT, cause: "unchecked" }],
+    } as const;
+    const exposure = kept.ok
+      ? yield* checkExposure(run, { place, version: target, read: kept, tree: kept.index }, place)
+      : checkFindings(run, place, [unchecked]);
+    if (exposure !== null) return refuse(place, exposure);
   }
   const emptiness = tree !== null && !target.isPresent ? emptinessOf(ownTreeOf(tree)) : null;
   const replaced = emptiness === "dangling_links" ? yield* readCurrent(run, place) : null;

@@ -11,7 +11,7 @@ import { containsBuild, lineageOf } from "../lineage.ts";
 import { type Deployment, surveyRequestOf, targetOf, withFailure } from "./step-io.ts";
 import type { SurveyedServer } from "../../survey/state.ts";
 import { hasSucceeded } from "../../survey/release-history.ts";
-import { isDown } from "../observe.ts";
+import { isDown } from "../../survey/survey.ts";
 import { releaseIdOf } from "../../../core/model/release.ts";
 import { minimumConfirmations } from "../../../core/model/confirm-requirement.ts";
 

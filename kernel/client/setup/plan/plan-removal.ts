@@ -73,7 +73,8 @@ export function planRemovalEnd(draft: Draft, members: readonly Server[]): void {
       removals: [...record.removals, ...unrecorded],
     };
     const isSame =
-      next.leaving.toSorted().join() === record.leaving.toSorted().join() && unrecorded.length === 0;
+      next.leaving.toSorted(byCodeUnit).join() === record.leaving.toSorted(byCodeUnit).join() &&
+      unrecorded.length === 0;
     return isSame || !server.isLocked ? [] : createWrite(server, new Map(), new Map(), next);
   });
   addStep(draft, { kind: "finish_removal", servers: serversOf(writes), writes });

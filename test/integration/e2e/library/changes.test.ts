@@ -29,7 +29,7 @@ beforeAll(async () => {
     "directories:",
     "  prod: { required-signatures: 2 }",
     "  unkept: { keep-versions: 0 }",
-    `  checked: { check: [test, "!", -e, broken] }`,
+    `  checked: { check: [test, "!", -e, "{}/broken"] }`,
     `  hooked: { after: [${after}] }`,
   ];
   for (const server of SERVERS) {

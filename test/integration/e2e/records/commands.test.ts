@@ -41,7 +41,7 @@ beforeAll(async () => {
       "keep-versions: 2",
       `after: [${after}, ${rig.path(`hook${server}`)}]`,
       "directories:",
-      "  prod: { required-signatures: 2, environment: production, check: [grep, -qv, broken, page] }",
+      "  prod: { required-signatures: 2, environment: production, check: [grep, -qv, broken, '{}/page'] }",
     ];
     writeFileSync(join(rig.configOf(server), "server.yaml"), `${settings.join("\n")}\n`);
   }

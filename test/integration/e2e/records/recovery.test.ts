@@ -19,7 +19,7 @@ beforeAll(async () => {
     });
     writeFileSync(
       join(config, "server.yaml"),
-      `keep-versions: 3\ncheck: [${check}, ${rig.path(`fault${server}`)}]\nafter: [grep, -qv, broken, page]\n`,
+      `keep-versions: 3\ncheck: [${check}, ${rig.path(`fault${server}`)}]\nafter: [grep, -qv, broken, '{}/page']\n`,
     );
   }
   await rig.startAll(2);

@@ -55,13 +55,13 @@ beforeAll(async () => {
   const more = "upload-keys: [team]\ndownload-keys: [reader]\n";
   for (const each of SERVERS) {
     const pay = each === 3 ? {} : { pay: { more: "download-keys: [bob]\n" } };
-    rig.writeFiles(each, SERVERS, { site: { more }, secret: { more }, other: {}, ...pay }, keys);
-    configureClosedMode(rig.configOf(each));
-    const file = join(rig.configOf(each), "server.yaml");
-    writeFileSync(
-      file,
-      `${readFileSync(file, "utf8")}enforce-download-keys: [secret${each === 3 ? "" : ", pay"}]\n`,
+    rig.writeFiles(
+      each,
+      SERVERS,
+      { site: { more: "upload-keys: [team]\n" }, secret: { more }, other: {}, ...pay },
+      keys,
     );
+    configureClosedMode(rig.configOf(each));
   }
   await Promise.all(SERVERS.map((each) => rig.start(each)));
   writeFileTree(rig.path("source"), { "a.txt": "first", "b/c.txt": "second" });
@@ -118,16 +118,11 @@ test("every read and edit command succeeds with a key that has access to only on
 });
 
 test.each(["all", "2"])(
-  "--confirm %s fails immediately when the key has no read access",
+  "--confirm %s succeeds with a key that has no read access",
   { tags: "full" },
   async (count) => {
     const upload = ["--json", "-t", "25s", "--replace", `${rig.path("source")}:/secret/${count}`] as const;
-    const ended = await runAs(team, "sync", "--confirm", count, ...upload);
-    expect([ended.status, parseJsonResult(ended)]).toMatchObject([3, { reason: "may_not_read" }]);
-    expect(JSON.stringify(parseJsonResult(ended))).toContain("--confirm needs read access");
-    expect(await runAs(team, "sync", "-i", reader.file, "--confirm", count, ...upload)).toMatchObject({
-      status: 0,
-    });
+    expect(await runAs(team, "sync", "--confirm", count, ...upload)).toMatchObject({ status: 0 });
   },
 );
 
@@ -140,7 +135,7 @@ test("`approve` without read access does not claim that the path has no live ver
   expect(stderr).not.toMatch(/no live version|no path of this cluster/);
 });
 
-test("with enforce-download-keys, an upload key cannot read and a download key cannot upload", async () => {
+test("with download-keys, an upload key cannot read and a download key cannot upload", async () => {
   const upload = ["--replace", `${rig.path("source")}:/secret/a`] as const;
   expect(await runAs(team, "sync", ...upload)).toMatchObject({ status: 0 });
   const refused = await runAs(team, "cat", "--json", "-d", "/secret/a", "-f", "/a.txt");

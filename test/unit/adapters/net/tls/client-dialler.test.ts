@@ -87,6 +87,7 @@ function createClient(overrides: Partial<ClientTrustOptions> = {}) {
     known: readKnownClusters(join(directory, "a", "known_clusters")),
     named: null,
     isOneCluster: true,
+    trustsOnFirstUse: true,
     hostOf: (address) => `node:${address.split(":")[1]}`,
     keys: () => Promise.resolve([]),
     notify: (each) => notices.push(each),

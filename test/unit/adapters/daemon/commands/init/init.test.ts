@@ -203,7 +203,7 @@ const keyFile = (text: string) => (): readonly string[] => {
   return SERVERS;
 };
 const editedServerFile = (): readonly string[] => {
-  appendFileSync(at("etc/server.yaml"), "zone: east\n");
+  appendFileSync(at("etc/server.yaml"), "mode: open\n");
   return SERVERS;
 };
 
@@ -213,7 +213,7 @@ test.each([
   ["an expired key", keyFile(`expiry-time="20200101Z" ${KEY.public}`), 78, "contains no valid public key"],
   ["a damaged key", keyFile("ssh-ed25519 AAAA\n"), 78, "key.pub:1:"],
   ["a missing key file", () => ["--deploy-key", at("none"), "web1"], 78, "no such file"],
-  ["an edited server.yaml", editedServerFile, 78, "has your own settings"],
+  ["an open server", editedServerFile, 78, "sets mode: open"],
   ["too many versions", () => ["--keep-versions", "101", "web1"], 78, "keep-versions"],
   ["data among the configuration", () => ["--directory", at("etc/data"), "web1"], 78, "is inside the config"],
   ["a URL", () => ["https://web1"], 64, "found the URL"],
