@@ -19,6 +19,9 @@ export type ScannedSource = {
   readonly closed: readonly ByteString[];
 };
 
+/** `hf download --local-dir` writes the list of a model's files with mode 0600. Its token is elsewhere. */
+const MODEL_LISTING = /\/\.cache\/huggingface\/trees\/\w+\.json$/;
+
 export function findSourceSecrets(
   { source, rules, table, closed }: ScannedSource,
   copiesOutsideLinks: boolean,
@@ -36,7 +39,7 @@ export function findSourceSecrets(
   const reported = new Set(secrets.map(({ path }) => path));
   const modeOf = (path: ByteString): number => tryOr(0, () => statSync(fileOf(path)).mode);
   const ownerOnly = findOwnerOnlyEntries(table, closed, modeOf)
-    .filter((path) => !reported.has(path) && !isInstalled(path))
+    .filter((path) => !reported.has(path) && !isInstalled(path) && !MODEL_LISTING.test(path))
     .map((path): ExposedFile => ({ path, cause: "owner_only" }));
 
   const isIntended = createConsentTest(rules);

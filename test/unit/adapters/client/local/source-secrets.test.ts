@@ -157,3 +157,10 @@ test("refuses the secrets of a workspace's package that --copy-outside-links cop
   symlinkSync("../../packages/api", join(source, "node_modules/api"));
   expect(await sync([], { copyOutsideLinks: true })).toContain('settings ("node_modules/api/.env")');
 });
+
+test("accepts the private listing in a downloaded model, but not the token of Hugging Face", async () => {
+  const [listing, token] = [".cache/huggingface/trees/1110a243.json", ".cache/huggingface/token"];
+  writeFileTree(source, { "config.json": "{}", [listing]: "{}", [token]: "hf_x" });
+  for (const name of [listing, token]) chmodSync(join(source, name), 0o600);
+  expect(await sync([])).toContain(`only their owner may read ("${token}")`);
+});
