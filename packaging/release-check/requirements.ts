@@ -183,6 +183,7 @@ export const REQUIREMENTS: Readonly<Record<string, readonly Requirement[]>> = {
   ],
   "packaging/setup": [...NSPAWN_NETWORK, HISTORY, STRACE],
   "packaging/setup-downgrade": [...NSPAWN_NETWORK, HISTORY],
+  "packaging/setup-upgrade": [...NSPAWN_NETWORK, HISTORY],
   "packaging/setup-from-ci": [...NSPAWN_NETWORK, HISTORY, debian("curl")],
   "packaging/systemd-unit-hardening": [SYSTEMD],
   "packaging/tutorial": NSPAWN_NETWORK,

@@ -1,16 +1,18 @@
 /**
  * The process of an `upload` line that needs a plan. It runs the kernel's deployment routine up to its first upload, and
- * then becomes a bare uploader, whose state the protocol invariants audit. The line thus stands for a client that cannot
- * read kept versions, and that exits before the final signature of a rollout.
+ * then becomes a bare uploader, whose state the protocol invariants audit. The line thus stands for a client that finds
+ * neither secrets nor retained files in kept versions, and that exits before the final signature of a rollout.
  */
 import type { Effect } from "../../../kernel/boundary/effect.ts";
 
-import type { UpdateRoutine } from "../../../kernel/client/update/routine.ts";
+import type { UpdateRoutine, UpdateTasks } from "../../../kernel/client/update/routine.ts";
 import type { UploadJob } from "../../../kernel/client/upload/uploader.ts";
 import { createSubmitter } from "../../../kernel/client/records/submitter.ts";
 import type { Features } from "../../../kernel/core/features/feature.ts";
-import { errorResult } from "../../../kernel/core/base/result.ts";
-import type { Now, OpId, VPath } from "../../../kernel/core/model/ids.ts";
+import type { ByteString } from "../../../kernel/core/base/text.ts";
+import { addDirectory, addFile, build, createBuilder } from "../../../kernel/core/index/builder.ts";
+import { BLOCK_BYTES } from "../../../kernel/core/index/packed.ts";
+import type { Address, ImageId, Now, OpId, VPath } from "../../../kernel/core/model/ids.ts";
 import type { Process } from "../../world/hosts/host-types.ts";
 import {
   type TaskMachineFactories,
@@ -22,6 +24,21 @@ import { surveyMachineOf } from "./update-process.ts";
 
 /** Separates the routine's operations from the uploader's, because a response may arrive after the survey has ended. */
 const ROUTINE_OP_OFFSET = 1_000_000_000;
+
+/** Returns an index of one file, which passes the checks of a rollback and leaves it nothing to retain. */
+function ordinaryIndexOf(image: ImageId): UpdateTasks["index"]["result"] {
+  const builder = createBuilder("blake2b/256", BLOCK_BYTES, true);
+  addDirectory(builder, "/" as ByteString);
+  addFile(builder, "file" as ByteString, false, 0);
+  const unlisted = { timestamp: null, signatures: [], signers: [], hosts: new Map(), arriving: null };
+  return {
+    ok: true,
+    index: { ...build(builder), image, textBytes: 0 },
+    text: new Uint8Array(),
+    file: null,
+    provenance: { ...unlisted, address: "" as Address },
+  };
+}
 
 /** @param startUploader returns the process that takes over, or null if there is none */
 export function plannedUploadProcess(
@@ -42,7 +59,7 @@ export function plannedUploadProcess(
       };
     },
     submit: (request) => createSubmitter(request, features),
-    index: () => immediateTask(errorResult("unreachable")),
+    index: ({ version }) => immediateTask(ordinaryIndexOf(version.image)),
     branch: (request) => createBranchMachine(request.routine, machines),
     uploads({ jobs }) {
       [planned] = jobs;

@@ -1,5 +1,5 @@
 /** Writes configuration files for a real test server, and builds its command line. */
-import { mkdirSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { COMPILED_ADAPTERS } from "../ensure-built.ts";
 
@@ -64,7 +64,15 @@ export type ServerLaunchOptions = {
 export function serverCommand({ config, db, host, port, number }: ServerLaunchOptions): readonly string[] {
   const locationArgs = ["-c", config, "--db-dir", db, "--host", host, "--port", String(port)];
   const identityArgs = ["--override-machine-id", machineOf(number), "--override-hostname", `n${number}`];
-  return [process.execPath, SERVER_PROGRAM, ...locationArgs, ...identityArgs];
+  // Only a server on loopback may run without a key by default.
+  const isExposed = !/^(?:127\.|::1$)/.test(host) && !existsSync(join(config, "cluster.key"));
+  return [
+    process.execPath,
+    SERVER_PROGRAM,
+    ...locationArgs,
+    ...identityArgs,
+    ...(isExposed ? ["--mode", "open"] : []),
+  ];
 }
 
 export function machineOf(number: number): string {

@@ -57,9 +57,15 @@ test(
   BUILD_TIMEOUT_MS,
 );
 
-test("installs a running server with its configuration, manual pages and shell completions", () => {
-  machine.run(INSTALL);
+const START_OPEN = `echo 'mode: open' >> /etc/ciruela/server.yaml; systemctl restart ${SERVICE}`;
+
+test("installs a server that waits for its key or a stated mode, with manual pages and shell completions", () => {
+  expect(machine.run(`${INSTALL} 2>&1`)).toMatch(
+    /ciruela-server init.*mode: open.*\n.*the server is not started/,
+  );
+  expect(machine.run(`systemctl is-active ${SERVICE} || true`)).toBe("inactive\n");
   expect(machine.run("dpkg --verify ciruela")).toBe("");
+  machine.run(START_OPEN);
   expect(machine.run(`systemctl is-enabled ${SERVICE}; systemctl is-active ${SERVICE}`)).toBe(
     "enabled\nactive\n",
   );
@@ -154,6 +160,7 @@ test("the systemd watchdog restarts a hung server", async () => {
 
 test("an upgrade restarts the server and preserves local configuration changes", () => {
   const pid = machine.run(`systemctl show --value --property MainPID ${SERVICE}`);
+  machine.run(`echo CIRUELA_SERVER_OPTIONS=\\"--mode open\\" >> /etc/default/${SERVICE}`);
   machine.run(`rm /etc/ciruela/server.yaml; ${INSTALL}`);
   expect(machine.succeeds("test -e /etc/ciruela/server.yaml")).toBe(false);
   expect(machine.run(`systemctl show --value --property MainPID ${SERVICE}`)).not.toBe(pid);
@@ -172,8 +179,8 @@ test("remove keeps configuration and data, and purge keeps the data unless delet
   expect(remainingPaths()).toBe(`/etc/ciruela\n/etc/default/ciruela-server\n${data}`);
   machine.run("dpkg --purge ciruela");
   expect(remainingPaths()).toBe(data);
-  machine.run(`mkdir /etc/ciruela; echo "zone: own" > /etc/ciruela/server.yaml; ${INSTALL}`);
-  expect(machine.run("cat /etc/ciruela/server.yaml")).toBe("zone: own\n");
+  machine.run(`mkdir /etc/ciruela; echo "mode: open" > /etc/ciruela/server.yaml; ${INSTALL}`);
+  expect(machine.run("cat /etc/ciruela/server.yaml")).toBe("mode: open\n");
   expect(fetchEndpoint("/status/")).toContain('"images":1');
   machine.run("echo ciruela ciruela/delete-data boolean true | debconf-set-selections; dpkg --purge ciruela");
   expect(remainingPaths()).toBe("");
@@ -187,6 +194,6 @@ test("explains why a new installation does not start on the database of a purged
   );
   expect(machine.run("dpkg --purge ciruela 2>&1")).toContain("needs its cluster.key again");
   expect(machine.run(`${INSTALL} 2>&1`)).toMatch(
-    /the server did not start:\n.*cluster\.key.*\nciruela: fix the cause/,
+    /cluster\.key.*last in closed mode.*\nciruela: the server is not started/,
   );
 });

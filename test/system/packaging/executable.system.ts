@@ -30,7 +30,9 @@ beforeAll(async () => {
   machine.run("useradd --system ciruela; install -d -o ciruela /srv/ciruela/site /var/lib/ciruela");
   const keys = newKeyPair("test");
   machine.run("umask 077; cat > /root/key", keys.private);
-  machine.run("mkdir -p /etc/ciruela/configs; touch /etc/ciruela/peers.txt");
+  machine.run(
+    "mkdir -p /etc/ciruela/configs; cd /etc/ciruela; touch peers.txt; echo mode: open > server.yaml",
+  );
   machine.run("cat > /etc/ciruela/master.key", keys.public);
   machine.run("cat > /etc/ciruela/configs/site.yaml", readFileSync("packaging/etc/configs/site.yaml"));
   machine.run("mkdir /root/source; head -c 3000000 /dev/urandom > /root/source/large");
@@ -72,7 +74,7 @@ test("uses the embedded compiled code in both programs and in storage threads, a
   const log = machine.run(`
     export NODE_DEBUG=ciruela HOME=/root/home
     ciruela get -d /site/current -o /root/copy 127.0.0.1 2>&1
-    ciruela-server -c /root/empty --db-dir /root/db --port 24800 > /root/log 2>&1 &
+    ciruela-server -c /root/empty --db-dir /root/db --host 127.0.0.1 --port 24800 > /root/log 2>&1 &
     until grep -q '"listening"' /root/log; do kill -0 $!; sleep 0.1; done
     kill $!; wait; cat /root/log`);
   for (const bundle of ["client", "server", "storage-thread"])

@@ -152,7 +152,7 @@ test("a change of keys reaches the servers without a restart", async () => {
   expect(await run(listPods)).toBe(before);
 });
 
-test("the plain manifest starts open, and takes a base directory, a named key and closed mode", async () => {
+test("the plain manifest waits for its key, and takes a base directory and a named key", async () => {
   // The last command fails if the uninstallation has deleted the cluster key.
   await run(`kubectl delete namespace ciruela-reader writer --wait=false
     helm uninstall ciruela --namespace ciruela --wait --cascade foreground
@@ -167,16 +167,11 @@ test("the plain manifest starts open, and takes a base directory, a named key an
     master.public,
   );
   await apply(manifest);
-  await run(WAIT_FOR_SERVERS);
-  fingerprint = "";
-  await deploy("/site/current", "open");
-  expect(await requestMetrics("http")).toBe(200);
-
+  await expect(run(`${WAIT_FOR_SERVERS} --timeout 20s`)).rejects.toThrow("timed out");
   fingerprint = (await run(commandsOf("ciruela-server keygen"))).split("\n")[0] ?? "";
   const [site = ""] = /^ {2}site\.yaml: \|\n(?: {4}.*\n)+/m.exec(manifest) ?? [];
   await apply(
     manifest
-      .replace("# mode: closed", "mode: closed")
       .replace(site, site + site.replaceAll("site", "blog").replace("[]", "[ci]"))
       .replace("data: {}", `data: { ci.key: "${ci.public}" }`),
   );

@@ -133,7 +133,7 @@ test("watch runs its command for the current version", async () => {
 test("init writes a project file, doctor checks it, and completion prints a script", async () => {
   const [, completion] = await Promise.all([run("init", "-s", "tree", host()), run("completion", "bash")]);
   expect(readFileSync(rig.path("ciruela.yaml"), "utf8")).toContain(host());
-  expect((await run("doctor")).stdout).toContain("All checks passed");
+  expect((await run("doctor")).stdout.match(/^(?:WARN|FAIL) +\w+/gm)).toEqual(["WARN  tls"]);
   expect(completion.stdout).toContain("complete ");
 });
 

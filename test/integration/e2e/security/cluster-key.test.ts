@@ -89,10 +89,10 @@ test("a server picks up new and rotated cluster keys while running, but refuses 
   writeFileSync(keyFileOf(2), `${second}\n`);
   await until("the server has only the new key", () => securityChangesOf(2).length === 4);
   expect(securityChangesOf(2)).toEqual([
-    `mixed ${one}`,
-    `mixed ${one} ${two}`,
-    `mixed ${two} ${one}`,
-    `mixed ${two}`,
+    `closed ${one}`,
+    `closed ${one} ${two}`,
+    `closed ${two} ${one}`,
+    `closed ${two}`,
   ]);
 
   renameSync(keyFileOf(2), rig.path("away.key"));
@@ -102,7 +102,7 @@ test("a server picks up new and rotated cluster keys while running, but refuses 
   expect(await spawnProcess(rig.commandOf(2)).ended).toMatchObject({
     status: 78,
     stderr: expect.stringMatching(
-      /cluster\.key:1:1: no such file, but this server was last in mixed mode: .*--mode open/,
+      /cluster\.key:1:1: no such file, but this server was last in closed mode: .*mode: open/,
     ),
   });
   await rig.start(2, "--mode", "open");
@@ -113,8 +113,9 @@ test("a server picks up new and rotated cluster keys while running, but refuses 
 test("applies `mode: closed` on reload, and stays closed when the setting is removed", async () => {
   rig.configure(3, [3]);
   const id = await keygen(keyFileOf(3));
-  await rig.start(3);
   const settings = join(rig.configOf(3), "server.yaml");
+  writeFileSync(settings, "mode: open\n");
+  await rig.start(3);
   writeFileSync(settings, "mode: closed\n");
   process.kill(rig.pidOf(3), "SIGHUP");
   await until("the server is closed", () => securityChangesOf(3).length === 1);

@@ -92,13 +92,19 @@ test("no upload fails while the cluster switches to closed mode and rotates its 
     await until("two uploads have finished", () => uploads.results.length >= before + 2);
   };
 
+  const setMode = (mode: string): void => {
+    for (const each of SERVERS) {
+      writeFileSync(join(rig.configOf(each), "server.yaml"), `mode: ${mode}\n`);
+      process.kill(rig.pidOf(each), "SIGHUP");
+    }
+  };
+
+  setMode("open");
   const one = await keygen();
   distributeKeyFile();
+  setMode("mixed");
   await waitForNextStep(/set mode: closed/, [one]);
-  for (const each of SERVERS) {
-    writeFileSync(join(rig.configOf(each), "server.yaml"), "mode: closed\n");
-    process.kill(rig.pidOf(each), "SIGHUP");
-  }
+  setMode("closed");
   await waitForNextStep(null, [one]);
   for (const each of SERVERS) expect((await securityOf(each)).mode).toBe("closed");
 

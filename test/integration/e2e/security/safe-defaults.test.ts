@@ -1,11 +1,12 @@
 /** With default settings, no traffic is readable, no key reads or signs more than it should, and no deployed code runs. */
 import { once } from "node:events";
-import { existsSync, readFileSync, writeFileSync } from "node:fs";
+import { existsSync, mkdtempSync, readFileSync, writeFileSync } from "node:fs";
+import { createRequire } from "node:module";
 import { connect, createServer } from "node:net";
-import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
+import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
 import { newKeyPair } from "../../../../adapters/crypto/ssh-keys/generate-key-pair.ts";
 import { build } from "../../../support/ensure-built.ts";
-import { collectOutput, spawnProcess } from "../../../support/rig/child-processes.ts";
+import { spawnProcess, until } from "../../../support/rig/child-processes.ts";
 import { configureClosedMode, TEST_CLUSTER_KEY } from "../../../support/rig/closed-mode.ts";
 import { ClusterRig, writeFileTree } from "../../../support/rig/cluster-rig.ts";
 import { CLIENT_PROGRAM } from "../../../support/rig/server-config.ts";
@@ -77,12 +78,10 @@ test("a client encrypts its upload to a mixed server, and still confirms it on a
 test("a CI job refuses an unknown cluster, and deploys once `init` has pinned it", async () => {
   const cwd = source({ "build/index.html": "page" });
   const run = (environment, ...words) =>
-    collectOutput(
-      spawnProcess([process.execPath, CLIENT_PROGRAM, ...words, "-i", rig.keyFile], {
-        cwd,
-        env: rig.environment({ ...freshHome(), ...environment }),
-      }),
-    );
+    spawnProcess([process.execPath, CLIENT_PROGRAM, ...words, "-i", rig.keyFile], {
+      cwd,
+      env: rig.environment({ ...freshHome(), ...environment }),
+    }).ended;
   const host = `${rig.addressOf(1)}:${rig.port}`;
   for (const words of [["sync", "--replace", "build:/site/current"], ["init", "-s", "build"], ["status"]]) {
     const { status, stderr } = await run({ CI: "true" }, ...words, host);
@@ -121,7 +120,21 @@ test("no command signs files whose key only one of three servers accepts, until 
       rig.signed("patch", "-d", "/site/b", "--put", `${source({ new: "new" })}/new:/new`, rig.addressOf(1)),
     ),
     await rig.sync("--retain", "*.js", "--replace", `${source({ "b.js": "b" })}:/site/b`, rig.addressOf(1)),
+    await rig.sync("--canary", "1", "--replace", `${source({ c: "c" })}:/site/b`, rig.addressOf(1)),
+    await rig.client(rig.signed("promote", "--from", "/site/b", "--to", "/site/c", rig.addressOf(1))),
+    await rig.client(
+      rig.signed("mount", "--write", "-d", "/site/b", mkdtempSync(rig.path("mount-")), rig.addressOf(1)),
+    ),
   ];
+  vi.stubEnv("HOME", rig.path("home"));
+  onTestFinished(() => void vi.unstubAllEnvs());
+  const cluster = await createRequire(import.meta.url)("ciruela").connect({
+    hosts: [`${rig.addressOf(1)}:${rig.port}`],
+    key: rig.keyFile,
+    cluster: TEST_CLUSTER_KEY.id,
+  });
+  await expect(cluster.update("/site/b", "/new", () => "new")).rejects.toMatchObject({ code: "not_signed" });
+  await cluster.close();
   for (const { status, stderr } of results)
     expect([status > 0, stderr]).toEqual([
       true,
@@ -130,6 +143,28 @@ test("no command signs files whose key only one of three servers accepts, until 
   expect(existsSync(rig.rootOf(2, "site/b/unapproved.js"))).toBe(false);
   const trusted = ["--trusted-keys", `${rig.configOf(1)}/master.key`];
   expect(await addFile("-d", "/site/b", ...trusted)).toMatchObject({ status: 0 });
+});
+
+test("`edit` asks about such a signer before it opens the editor, and remembers the answer", async () => {
+  const environment = { ...freshHome(), CIRUELA_EDITOR: rig.script('echo more >> "$1"') };
+  async function edit(...answers) {
+    await deploy("contractor", { readme: `${count}` }, "/site/d", "--confirm", "1");
+    const child = rig.spawnAtTerminal(
+      rig.signed("edit", "-d", "/site/d", "-f", "/readme", rig.addressOf(1)),
+      environment,
+    );
+    let output = "";
+    child.stdout.on("data", (bytes) => (output += bytes));
+    const closed = once(child, "close");
+    for (const [at, answer] of answers.entries()) {
+      await until("a prompt appears", () => child.exitCode !== null || output.split("[y/n]").length > at + 1);
+      child.stdin.write(`${answer}\n`);
+    }
+    return [(await closed)[0], /Trust this key/.test(output), /Upload it/.test(output)];
+  }
+  expect(await edit("n")).toEqual([3, true, false]);
+  expect(await edit("y", "y")).toEqual([0, true, true]);
+  expect(await edit("y")).toEqual([0, false, true]);
 });
 
 test("a key outside download-keys cannot read, but confirms its deployment, also while a server is down", async () => {

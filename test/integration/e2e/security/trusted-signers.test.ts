@@ -1,6 +1,6 @@
 /**
- * When a server's version was signed by a key that the user does not trust, every command that would re-sign its files
- * must warn or refuse.
+ * With `--trusted-keys`, or once a key is revoked, no command signs that key's files again. `safe-defaults.test.ts` has the
+ * default rule, for which the only server here accepts both keys.
  */
 import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
@@ -9,7 +9,7 @@ import { parsePublicKeys, printFingerprint } from "../../../../adapters/crypto/s
 import type { PublicKey } from "../../../../kernel/signatures/public-key.ts";
 import { build } from "../../../support/ensure-built.ts";
 import { canMount, FuseMounts } from "../../../support/rig/fuse-mounts.ts";
-import { type ProcessResult, until } from "../../../support/rig/child-processes.ts";
+import type { ProcessResult } from "../../../support/rig/child-processes.ts";
 import { writeFileTree, ClusterRig, parseJsonRows } from "../../../support/rig/cluster-rig.ts";
 import type { UploadKeyPair } from "../../../support/rig/server-processes.ts";
 
@@ -52,8 +52,8 @@ const run = (command: string, ...more: readonly string[]): Promise<ProcessResult
   const [name = "", ...rest] = args;
   return rig.client(rig.signed(name, ...rest, "-d", PATH, ...more, rig.addressOf(1)), editor());
 };
+const SILENT_SUCCESS = { status: 0, stderr: expect.not.stringMatching(/warning|trust/) };
 const PUT = "put-file -s LOCAL -f /readme";
-const untrustedKeyWarning = (): string => `from the untrusted key "mallory" (${fingerprint})`;
 const untrustedKeyMessage = (): string =>
   `was signed by a key that you do not trust yet: ${fingerprint}, which the server calls "mallory"`;
 
@@ -62,7 +62,7 @@ test.each([
   ["edit -f /readme", 3],
   ["patch --put LOCAL:/readme", 65],
 ])(
-  "%s fails on a version with an untrusted signer when --trusted-keys is given, and only warns without that flag",
+  "%s fails on a version with an untrusted signer when --trusted-keys is given, and is silent without that flag",
   async (command, status) => {
     const refused = await run(command, "--trusted-keys", ownKeyFile, "--json");
     expect([refused.status, parseJsonRows(refused).at(-1)?.["reason"], servedFile("readme")]).toEqual([
@@ -71,15 +71,13 @@ test.each([
       "first",
     ]);
     expect(parseJsonRows(refused).at(-1)?.["message"]).toContain(untrustedKeyMessage());
-    const warned = await run(command);
-    expect(warned).toMatchObject({ status: 0, stderr: expect.stringContaining(untrustedKeyWarning()) });
-    expect(warned.stderr).toContain(`"${file}": ${line}\n`);
+    expect(await run(command)).toMatchObject(SILENT_SUCCESS);
     expect([servedFile("readme"), existsSync(file)]).toEqual(["changed", false]);
   },
 );
 
 test.each(["rollback", "release retry --to IMAGE"])(
-  "%s refuses to re-sign a version with an untrusted signer when --trusted-keys is given, and only warns without that flag",
+  "%s refuses to re-sign a version with an untrusted signer when --trusted-keys is given, and is silent without that flag",
   async (args) => {
     const image = parseJsonRows(await run("ls", "--json"))[0]?.["image"];
     const command = args.replace("IMAGE", String(image));
@@ -93,16 +91,7 @@ test.each(["rollback", "release retry --to IMAGE"])(
     );
     expect([refused.status, servedFile("price")]).toEqual([3, `${uploads}`]);
     expect(refused.stderr).toMatch(/not_signed/);
-    const warned = await run(command, "--json");
-    const warning = {
-      type: "warning",
-      reason: "untrusted_signer",
-      path: PATH,
-      image,
-      key_comment: "mallory",
-    };
-    expect(parseJsonRows(warned)).toContainEqual(expect.objectContaining(warning));
-    expect([warned.status, servedFile("price")]).toEqual([0, price]);
+    expect([await run(command), servedFile("price")]).toMatchObject([SILENT_SUCCESS, price]);
   },
 );
 
@@ -124,16 +113,13 @@ test("with --trusted-keys, `history` and `diff` report that the current version 
   expect(servedFile("price")).toBe(price);
 });
 
-test("`sync --canary` fails with --trusted-keys, and only warns without it, when its rollback target has an untrusted signer", async () => {
+test("`sync --canary` fails with --trusted-keys, and is silent without it, when its rollback target has an untrusted signer", async () => {
   const source = writeFileTree(rig.path("next"), { price: "next" });
   const args = ["--canary", "1,all", "--replace", `${source}:${PATH}`, rig.addressOf(1)];
   const refused = await rig.sync("--trusted-keys", ownKeyFile, ...args);
   expect(refused).toMatchObject({ status: 3, stderr: expect.stringContaining("not_signed") });
   expect(servedFile("price")).toBe(`${uploads}`);
-  expect(await rig.sync(...args)).toMatchObject({
-    status: 0,
-    stderr: expect.stringContaining(untrustedKeyMessage()),
-  });
+  expect(await rig.sync(...args)).toMatchObject(SILENT_SUCCESS);
 });
 
 test("the unknown-signer warning stops once the suggested line is added to trusted_keys, but not if the line is malformed", async () => {
@@ -158,42 +144,6 @@ test("does not trust a signature made after the key's expiry-time", async () => 
   expect(late).toMatchObject({ status: 65, stdout: "", stderr: expect.stringContaining("expiry-time") });
   expect(await run("history", "--trusted-keys", `${keys}/past`)).toMatchObject({ status: 65 });
   expect(await run("cat -f /price", "--trusted-keys", `${keys}/future`)).toMatchObject({ status: 0 });
-  writeFileSync(file, `* / ${dated("20200101")}`);
-  expect((await run(PUT)).stderr).toContain(`was signed after its key's expiry-time: ${fingerprint}`);
-});
-
-async function editAtTerminal(
-  ...answers: readonly string[]
-): Promise<{ status: number | null; output: string }> {
-  const child = rig.spawnAtTerminal(
-    rig.signed("edit", "-d", PATH, "-f", "/readme", rig.addressOf(1)),
-    editor(),
-  );
-  let output = "";
-  child.stdout?.on("data", (bytes: Buffer) => (output += bytes.toString()));
-  const ended = new Promise<number | null>((done) => child.once("close", done));
-  for (const [at, answer] of answers.entries()) {
-    await until("a prompt appears", () => child.exitCode !== null || output.split("[y/n]").length > at + 1);
-    child.stdin?.write(`${answer}\n`);
-  }
-  return { status: await ended, output };
-}
-
-test("edit prompts about a new signer before opening the editor, and remembers the answer", async () => {
-  const declined = await editAtTerminal("n");
-  expect(declined).toMatchObject({ status: 1, output: expect.stringContaining(untrustedKeyMessage()) });
-  expect([declined.output.includes("Upload it"), existsSync(file), servedFile("readme")]).toEqual([
-    false,
-    false,
-    "first",
-  ]);
-  expect(await editAtTerminal("y", "y")).toMatchObject({ status: 0 });
-  expect([readFileSync(file, "utf8"), servedFile("readme")]).toEqual([`${line} mallory\n`, "changed"]);
-  await uploadBy(other);
-  expect(await editAtTerminal("y")).toMatchObject({
-    status: 0,
-    output: expect.not.stringContaining("trust"),
-  });
 });
 
 describe.runIf(canMount)("mount commit", () => {
@@ -201,7 +151,7 @@ describe.runIf(canMount)("mount commit", () => {
   beforeAll(() => void (mounts = new FuseMounts(rig, PATH, [1])));
   afterAll(() => mounts.close());
 
-  test("`mount commit` reports when its changes are based on a version with an untrusted signer, including after --redo", async () => {
+  test("`mount commit` applies --trusted-keys to the version that its changes are based on, including after --redo", async () => {
     const change = (name: string): void => writeFileSync(mounts.at("m", `/${name}`), name);
     await mounts.mount("m", "--write", "--commit-only");
     change("one");
@@ -212,17 +162,16 @@ describe.runIf(canMount)("mount commit", () => {
       status: 65,
       stderr: expect.stringMatching(/not_signed.*changes are kept/),
     });
-    expect(await mounts.control("commit", "m")).toMatchObject({
-      status: 0,
-      stderr: expect.stringContaining(untrustedKeyWarning()),
-    });
+    expect(await mounts.control("commit", "m")).toMatchObject(SILENT_SUCCESS);
     change("two");
     const own = await mounts.control("commit", "m", "--trusted-keys", ownKeyFile);
     expect(own).toMatchObject({ status: 0, stderr: expect.not.stringContaining("warning") });
     await uploadBy(other);
     change("three");
-    const redone = await mounts.control("commit", "m", "--redo");
-    expect(redone).toMatchObject({ status: 0, stderr: expect.stringContaining(untrustedKeyWarning()) });
+    expect(await mounts.control("commit", "m", "--redo", "--trusted-keys", ownKeyFile)).toMatchObject({
+      status: 65,
+    });
+    expect(await mounts.control("commit", "m", "--redo")).toMatchObject(SILENT_SUCCESS);
     expect([servedFile("three"), await mounts.control("end", "m")]).toMatchObject(["three", { status: 0 }]);
   });
 });

@@ -132,7 +132,7 @@ test("starts when a configured upload key is missing, and reports a problem unti
   const own = ["-c", rig.path("server-5/config"), "--override-machine-id", "f".repeat(32)];
   const check = () =>
     collectOutput(
-      spawn(process.execPath, [SERVER_PROGRAM, ...own, "--check-config"], {
+      spawn(process.execPath, [SERVER_PROGRAM, ...own, "--host", "127.0.0.1", "--check-config"], {
         stdio: ["ignore", "pipe", "pipe"],
       }),
     );

@@ -184,6 +184,7 @@ describe("validation at startup", () => {
       expect.stringMatching(/^key HASH (ci )?in keys\/ci\.key, until 2099-01-01T00:00:00\.000Z$/),
       `peer ${rig.addressOf(9)}`,
       "mode open",
+      "anyone who can connect can read the deployed files",
       `database ${rig.path("server-9/db")}`,
       `${config}: sound (directories: 1, master keys: 1, peers: 1)`,
     ]);
@@ -242,7 +243,7 @@ describe("validation at startup", () => {
       status: 0,
       stderr: expect.stringContaining(`${expectedError}start the server with --host ::`),
     });
-    const both = await run(9, ["--check-config", "--host", "::"]);
+    const both = await run(9, ["--check-config", "--host", "::", "--mode", "open"]);
     expect([both.status, both.stderr]).toEqual([0, expect.not.stringContaining("cannot reach")]);
   });
 
@@ -329,6 +330,7 @@ directories:
       `5: after "${rig.path("server-9")}" ${cannot}it is a directory${remedy}`,
       `6: check "no-such-program" ${cannot}it was not found in PATH${remedy}`,
       `6: after "${loop}" ${cannot}it is a symbolic link loop${remedy}`,
+      expect.stringMatching(/^7: after "\.\/as-this-one" cannot be started: it is a relative path/),
       `8: hook-directory "${rig.path("server-9/config/no-directory")}": there is no such directory: create it, or specify another directory`,
     ]);
   });

@@ -9,8 +9,11 @@ const MIB = 1024 * 1024;
 
 /** Returns a weak reference to an unreachable object, which reveals whether a garbage collection has run. */
 async function createGcSentinel(): Promise<WeakRef<object>> {
-  const weak = new WeakRef({});
+  const target = {};
+  const weak = new WeakRef(target);
   await turn(); // a WeakRef keeps its target alive until the current tick ends
+  // Holding the target until now keeps an unrelated collection during that turn from counting.
+  Object.freeze(target);
   return weak;
 }
 
