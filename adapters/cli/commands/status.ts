@@ -12,6 +12,7 @@ import {
 import type { VPath } from "../../../kernel/core/model/ids.ts";
 import { printPublicKey } from "../../crypto/ssh-keys/public-keys.ts";
 import { pluralise } from "../../plural.ts";
+import { formatPathCommand } from "../../client/report/notices/record-messages.ts";
 import { defineCommand } from "../command.ts";
 import { DEFAULT_STATUSES, SYSEXIT } from "../session/exit-status.ts";
 import { withTrustedKeys } from "../session/load-credentials.ts";
@@ -119,7 +120,7 @@ export default defineCommand({
         printWarning(reporter, { reason: "removal_missed", message: `${message}: ${remedy}` });
       warnAboutStalledDownloads(servers, reporter);
       warnAboutUnlistedFiles(servers, reporter);
-      warnAboutRevokedVersions(revoked, reporter);
+      warnAboutRevokedVersions(command, revoked, reporter);
       warnAboutDrift(await drift, servers, reporter);
     } else {
       const details = await fetchClusterDetails(servers, command.access, reporter.terminal.builds);
@@ -163,9 +164,14 @@ function warnAboutUnlistedFiles(servers: readonly SurveyedServer[], reporter: Re
 }
 
 /** The lines on stdout do not name the signer, so a revoked one gets a warning. */
-function warnAboutRevokedVersions(revoked: LiveVersionFacts["revoked"], reporter: Reporter): void {
+function warnAboutRevokedVersions(
+  settings: Parameters<typeof formatPathCommand>[0],
+  revoked: LiveVersionFacts["revoked"],
+  reporter: Reporter,
+): void {
   for (const { path, image, signer } of revoked) {
-    const message = `${printable(path)}: the live version ${shortId(image)} was signed by ${formatUntrustedSigner(signer)} and may be forged: deploy a trusted copy with \`ciruela sync\`, or use \`ciruela rollback\``;
+    const rollback = formatPathCommand(settings, "rollback", path);
+    const message = `${printable(path)}: the live version ${shortId(image)} was signed by ${formatUntrustedSigner(signer)} and may be forged: deploy a trusted copy to this path or, if it has an earlier version, run \`${rollback}\``;
     const key = signer.key === null ? null : printPublicKey(signer.key);
     printWarning(reporter, {
       reason: "revoked_live",

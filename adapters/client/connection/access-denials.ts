@@ -44,7 +44,7 @@ export async function annotateAccessDenials(
     const isHidden = (page: string): boolean =>
       relayedErrors?.get(page) === 403 || (relayedBy === undefined && isForbidden(address, page));
     if (path !== null && isHidden(historyPagePath(path)))
-      return { ...denied, isConfigured: true, denial: "may_not_read" };
+      return { ...denied, isConfigured: true, hidesPath: true, denial: "may_not_read" };
     if (relayedBy !== undefined && diagnostics.contradictsPinnedKey(address)) {
       const { relayedBy: _, ...unrelayed } = denied;
       return { ...unrelayed, holdings: [], versions: null, denial: diagnostics.authFailureAt(address) };

@@ -76,6 +76,11 @@ export async function describeRefusal(context: PlaceContext, refusal: Deployment
         OLDER_SERVERS_EFFECT,
       );
     }
+    case "undo_unreadable":
+      return fail(
+        "may_not_read",
+        "nothing was uploaded, because --rollback-on-failure needs read access, which none of your keys has: have your key added to the base directory's `download-keys`, or omit that option",
+      );
     case "canary_clusters":
       return errorResult(
         "usage",

@@ -74,13 +74,8 @@ function checkServerCount(
     target === undefined ? `--confirm is ${confirm}` : `the target ${target.name} has confirm: ${confirm}`;
   const place = target === undefined ? "the command line" : quoted(target.file);
   const needed = minimumConfirmations(confirm, members.length);
-  const unreadable = members.filter(({ survey }) => survey.denial === "may_not_read");
-  // Such a user cannot discover the whole cluster either, so the number of servers is unknown.
-  if (unreadable.length > 0 && (typeof confirm !== "number" || members.length - unreadable.length < needed)) {
-    const message = `${setting}, but your keys may not read the destination on ${namesOf(unreadable)}`;
-    const remedy = `add your key to download-keys there, or remove \`confirm\` from ${place}`;
-    return [failure(unreadable, message, remedy, "may_not_read")];
-  }
+  // A key that may only deploy receives confirmations, but cannot discover how many servers there are.
+  if (members.some(({ survey }) => survey.denial === "may_not_read")) return [];
   if (needed > members.length) {
     const scope = path === null ? "the cluster has" : `${printable(path)} is on`;
     const message = `${setting}, but ${scope} only ${pluralise(members.length, "server")}, so every deployment would fail`;

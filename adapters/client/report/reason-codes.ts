@@ -275,7 +275,7 @@ export const READ_REASONS: Readonly<Record<ReadErrorCode, ReasonText>> = {
   ],
   may_not_read: [
     "the cluster is closed, and none of your keys has read access to this path",
-    "have your key added to the base directory's `upload-keys` or `download-keys`, or choose another key with -i",
+    "have your key added to the base directory's `download-keys` or, if it has none, its `upload-keys`, or choose another key with -i",
   ],
   nothing_there: [
     "none of the servers queried has a version at this path",

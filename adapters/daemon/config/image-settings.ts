@@ -211,7 +211,7 @@ function splitCommand(
     report(
       value.offset,
       `${option} is ${quoteForMessage(value.text)}`,
-      `hooks do not run in a shell; write ${option}: [PROGRAM, ARGUMENT], or specify a script`,
+      `hooks do not run in a shell; write ${option}: [PROGRAM, "{}/FILE"], where {} is the version's directory, or specify a script`,
     );
   return value.text.split(/\s+/).filter((word) => word !== "");
 }

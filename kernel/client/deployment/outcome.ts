@@ -168,7 +168,7 @@ export type DeploymentRefusal =
   | { readonly kind: "canary_unreachable"; readonly view: PathView }
   | { readonly kind: "canary_unsupported"; readonly servers: readonly SurveyedServer[] }
   | { readonly kind: "canary_unmatched"; readonly name: string; readonly view: PathView }
-  | { readonly kind: "overtaken" | "canary_clusters" | "nothing_to_retry" }
+  | { readonly kind: "overtaken" | "canary_clusters" | "undo_unreadable" | "nothing_to_retry" }
   /** A first rollout continues, because the servers ignore or refuse the record that halts it, or it has already passed. */
   | { readonly kind: "halt_unsupported" | "halt_too_late"; readonly image: ImageId }
   | { readonly kind: "halt_rejected"; readonly failure: RecordFailure }
@@ -248,7 +248,6 @@ export type DeploymentNotice =
   | { readonly kind: "rollback_repeated" | "rollback_undone" | "steps_skipped"; readonly plan: ReleasePlan }
   | { readonly kind: "rollback_completed"; readonly image: ImageId; readonly reverted: ImageId }
   | { readonly kind: "expiry_inherited"; readonly expires: number }
-  /** The index of the target could not be read in time, so its files were not checked. */
   /** The target is signed again as it was kept, although the current version has other retained files. */
   | { readonly kind: "restored_as_kept"; readonly cause: RestoreObstacle }
   /** The steps of `retain` have ended, and the reports that were withheld can be shown. */

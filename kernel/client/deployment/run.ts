@@ -170,6 +170,9 @@ function* planTargets(
   let expires = 0;
   for (const target of targets) {
     const view = views.get(target);
+    // A key that may only deploy cannot see the versions, so it could not keep the promise to roll back.
+    if (rollbackOnFailure && view?.responding.length === 0 && view.silent.some(({ hidesPath }) => hidesPath))
+      return refuse(target, { kind: "undo_unreadable" });
     if (view !== undefined && expiresMs !== null) {
       const time = planExpiry(view.servers, now, expiresMs, allowOlderServers);
       if (typeof time !== "number") return refuse(target, { kind: "expiry", failure: time, view });

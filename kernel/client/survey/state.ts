@@ -114,6 +114,8 @@ export type SurveyedServer = {
   readonly isUntried?: true;
   /** Set if the server is running, but accepts none of the user's keys. */
   readonly refusesKeys?: true;
+  /** Set if the server accepts one of the user's keys, but lets none of them read the path. */
+  readonly hidesPath?: true;
 };
 
 export type RelayRoute = { readonly relay: Address; readonly target: RelayTarget };

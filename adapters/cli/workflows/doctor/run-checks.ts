@@ -76,14 +76,22 @@ export function runChecks(
   };
   const unread = cluster.up.filter(({ survey }) => !survey.answered);
   for (const check of unread.length > 0 ? (["config", "data", "problems"] as const) : [])
-    if (!results[check].isSkipped)
-      results[check] = {
-        ...results[check],
-        summary: `${results[check].summary} (${namesOf(unread)} could not be read)`,
-      };
+    results[check] = withUnreadServers(results[check], unread, cluster.up);
   const hasFailed = (check: CheckName): boolean =>
     results[check].findings.some(({ status }) => status === "failed");
   for (const [check, finding] of findReportedProblems(cluster, hasFailed))
     results[check] = { ...results[check], findings: [...results[check].findings, finding] };
   return results;
+}
+
+/** A check that has seen only some servers says so, and one that has seen none must not pass. */
+function withUnreadServers(
+  result: CheckResult,
+  unread: ClusterFacts["up"],
+  up: ClusterFacts["up"],
+): CheckResult {
+  if (result.isSkipped) return result;
+  const note = `${namesOf(unread)} could not be read`;
+  if (unread.length === up.length && result.findings.length === 0) return skipped(note);
+  return { ...result, summary: `${result.summary} (${note})` };
 }

@@ -34,7 +34,7 @@ export function formatTlsNotice(notice: TrustNotice, file: string | null): TlsNo
       return { reason: "new_cluster", message, host };
     }
     case "unknown_cluster": {
-      const message = `${name}: not trusted, because CI is set and the cluster's fingerprint is not pinned: verify it with the cluster's operator, and add the line \`cluster: ${notice.key}\` to the target in ciruela.yaml, or set CIRUELA_CLUSTER to it`;
+      const message = `${name}: not trusted, because CI is set and the cluster's fingerprint is not pinned: verify it with the cluster's operator, and add the line \`cluster: ${notice.key}\` to the target in ciruela.yaml, or set --cluster or CIRUELA_CLUSTER to it`;
       return { reason: "unknown_cluster", message, host };
     }
     case "outdated_fingerprint": {

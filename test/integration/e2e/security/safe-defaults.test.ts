@@ -173,6 +173,17 @@ test("a key outside download-keys cannot read, but confirms its deployment, also
   for (const user of ["ci", "colleague"])
     expect((await as(user, "cat", ...read)).stderr).toContain("may_not_read");
   expect((await as("ci", "status", rig.addressOf(1))).stderr).toMatch(/may_not_read|may read/);
+  expect(await deploy("ci", { secret: "dry" }, "/drop/a", "--confirm", "all", "--dry-run")).toMatchObject({
+    status: 0,
+    stderr: expect.not.stringContaining("would fail"),
+  });
+  expect(
+    await deploy("ci", { secret: "bad" }, "/drop/a", "--rollback-on-failure", "--test", "false"),
+  ).toMatchObject({
+    status: 3,
+    stderr: expect.stringContaining("--rollback-on-failure needs read access"),
+  });
+  expect((await rig.client(rig.signed("cat", ...read))).stdout).toBe("one");
   await rig.stop(3);
   expect(
     await deploy("ci", { secret: "two" }, "/drop/a", "--confirm", "majority", "-t", "60s"),

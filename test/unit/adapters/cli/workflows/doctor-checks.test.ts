@@ -351,12 +351,7 @@ test.each<
   ["a server without the directory", 3, { survey: { isConfigured: false } }, [/^failed .*only 2 servers/]],
   ["a majority while one server is down", "majority", DOWN, []],
   ["all while one server is down", "all", DOWN, [/^failed .*needs 3 servers, but web3 is unavailable/]],
-  [
-    "a server that it may not read",
-    "all",
-    { survey: { denial: "may_not_read" } },
-    [/^failed .*may not read/],
-  ],
+  ["a server that it may not read", "all", { survey: { denial: "may_not_read" } }, []],
   [
     "a retired host",
     3,
