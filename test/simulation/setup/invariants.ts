@@ -201,7 +201,14 @@ const newestJobApplies: Invariant = (observation) => {
       : names.includes(name) ||
         (tree.lines.get(name) !== intent.cancellations.get(name) && !isAddedTwice(intent, name, checkout)),
   );
-  if (names.join() !== wanted.toSorted().join()) return [`the servers are ${names.join(", ")}`];
+  // A killed run may have started a host together with one of the commit. That one lists it, so the job finishes both joins.
+  const companions = names.filter(
+    (name) =>
+      !tree.servers.includes(name) &&
+      observation.hosts.get(name)!.pending === "join" &&
+      wanted.some((each) => observation.hosts.get(each)!.peers.includes(name)),
+  );
+  if (names.join() !== [...wanted, ...companions].toSorted().join()) return [`the servers are ${names.join(", ")}`];
   return names.flatMap((name) => {
     const { files, peers, isRunning } = run.hosts.get(name)!;
     return isRunning && isSameFiles(files, tree.source) && peers.toSorted().join() === names.join()

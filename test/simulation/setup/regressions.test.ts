@@ -206,6 +206,9 @@ const SCENARIOS: Readonly<Record<string, string>> = {
     bob add k3 master.key; bob commit; bob merge; ci 0; alice rebase; alice remove k3 master.key
     alice setup y; alice commit; alice add k1 keys/team.key; alice setup --yes kill=1:33333; alice commit
     alice merge; alice revert 2; alice push; ci 0`,
+  "a job finishes the join of a named host that a server of its commit already lists": `cluster 1
+    alice add k2 master.key; alice setup --yes; alice commit; alice merge; alice list web5; alice commit
+    alice revert 2; alice squash; alice setup y root@web4 kill=9:00000; ci 0`,
   ...Object.fromEntries(
     ["merge; ci 0", "merge ours; ci 0", "merge ours; ci 0 shallow", "squash; ci 0"].map((ending) => [
       `a branch that has adopted a server does not undo its removal: ${ending}`,
