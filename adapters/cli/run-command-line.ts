@@ -10,7 +10,7 @@ import { findCommandName, loadCommand } from "./command-list.ts";
 import type { CommandContext } from "./command.ts";
 import { EXIT, EXIT_BY_ERROR, SYSEXIT, SYSEXIT_BY_ERROR, type ErrorClass } from "./session/exit-status.ts";
 import { createOutput } from "./output/sync-writer.ts";
-import type { Reporter, Warning } from "../client/report/reporter.ts";
+import type { Reporter } from "../client/report/reporter.ts";
 import { ConnectionDiagnostics } from "../client/connection/diagnostics.ts";
 import { classifyError } from "../client/report/classify-error.ts";
 import { onTerminationSignal } from "./session/signals.ts";
@@ -119,12 +119,10 @@ async function executeCommand(parsed: CommandInvocation, targetWarning: string |
   const reporter = usesConciseFormat(invocation)
     ? await createConciseReporter(invocation)
     : await createReporter(invocation, uploads, invocation.access.diagnostics);
-  const warnings = [
-    ...(invocation.repeatedOptions ?? []).map((message): Warning => ({ reason: "repeated_option", message })),
-    ...(targetWarning === null ? [] : [{ reason: "ambiguous_target", message: targetWarning } as const]),
-  ];
-  for (const warning of warnings)
-    (await import("../client/report/reporter.ts")).printWarning(reporter, warning);
+  if (targetWarning !== null) {
+    const { printWarning } = await import("../client/report/reporter.ts");
+    printWarning(reporter, { reason: "ambiguous_target", message: targetWarning });
+  }
   behaviour.reportsUploads = uploads;
   let signalStatus: number | null = null;
   onTerminationSignal((signal, status) => {

@@ -64,6 +64,7 @@ export type StorageCode =
   | "stage_linked" // Another process has created a hard link to an incomplete file.
   | "stage_unsynced" // The stage could be neither synced nor deleted; a second sync would falsely report success.
   | "sensitive_file" // The source has a secret; the detail has the files and the remedy.
+  | "broken_source" // The source has an entry that would be broken on the servers; the detail has the remedy.
   | "source_changed" // A source file has changed since it was listed or hashed.
   | "exchange_unsupported" // The file system of a configured directory cannot swap two names atomically.
   | "tree_in_use" // A program holds a lock on the tree.

@@ -1,7 +1,7 @@
 /** Parses the command line into a validated command. Its only I/O is the caller's lookup of the project file. */
 import { Argument, Command, CommanderError } from "commander";
 import { type Features, featuresWithout } from "../../../kernel/core/features/feature.ts";
-import { type Result, okResult, errorResult } from "../../../kernel/core/base/result.ts";
+import { type ErrorResult, type Result, okResult, errorResult } from "../../../kernel/core/base/result.ts";
 import type { Annotations } from "../../../kernel/core/model/record.ts";
 import { disableFeatureOption } from "../../process/feature-option.ts";
 import { watchRepeatedOptions } from "../../process/repeated-options.ts";
@@ -40,8 +40,6 @@ export type CommandInvocation = Omit<GlobalOptions, "access"> & {
   readonly json?: boolean;
   readonly progressMs?: number | null;
   readonly project?: SelectedTarget | undefined;
-  /** Warnings about option values that a later value replaced. */
-  readonly repeatedOptions?: readonly string[];
 };
 /**
  * A parsed command, or text to print before exiting with status 0. Help goes to stdout, and the "no command" hint to
@@ -77,19 +75,19 @@ export async function parseCommandLine(
   let helpText = "";
   const ownVersion = (await hasOwnVersionOption(args)) ? null : version;
   const program = describeProgram(ownVersion, (text) => (helpText += text));
-  const repeatedOptions: string[] = [];
-  watchRepeatedOptions(program, (message) => repeatedOptions.push(message));
+  const repeated = new Set<string>();
+  watchRepeatedOptions(program, (name) => repeated.add(name));
   program.hook("preSubcommand", async (_, subcommand) => {
     const command = await loadCommand(subcommand.name());
     describeCommand(subcommand, command).action(async () => {
       const words = [...subcommand.args, ...args.slice(end)];
       const parsed =
         findMissingValue(subcommand, args.slice(0, end)) ??
+        refuseRepeatedOptions(repeated) ??
         (await parseSubcommand(subcommand, command, words, environment));
       result = completeInvocation(program, subcommand.name(), parsed);
-      if (result.ok && repeatedOptions.length > 0) result = okResult({ ...result.value, repeatedOptions });
     });
-    watchRepeatedOptions(subcommand, (message) => repeatedOptions.push(message));
+    watchRepeatedOptions(subcommand, (name) => repeated.add(name));
   });
   try {
     await program.parseAsync(args.slice(0, end), { from: "user" });
@@ -101,6 +99,15 @@ export async function parseCommandLine(
       return errorResult("usage", await formatParseError(error, program, args));
   }
   return result;
+}
+
+function refuseRepeatedOptions(names: ReadonlySet<string>): ErrorResult<"usage"> | null {
+  if (names.size === 0) return null;
+  const list = [...names].join(", ");
+  return errorResult(
+    "usage",
+    `only one value is allowed for ${list}: remove the others, or run the command once for each`,
+  );
 }
 
 /**

@@ -409,6 +409,10 @@ export const ALLOW_EMPTY_OPTION = flag(
   "--allow-empty",
   "allow a source with no files, or only dangling links, to replace a version that has files; without this option, the client prompts on a terminal and otherwise fails",
 );
+export const ALLOW_EMPTY_PIPE_OPTION = flag(
+  "--allow-empty",
+  "deploy an empty file if a pipe has no data, which usually means that its writer has failed",
+);
 /**
  * `--no-cache` is needed for sources written through memory maps, because such writes may not update file timestamps.
  */

@@ -18,6 +18,7 @@ import { isIsolationProblem } from "../../../kernel/boundary/status/problem-symp
 import { formatConnectivityError } from "../../../kernel/boundary/status/connectivity-errors.ts";
 import { type ImageId, parseImageId, type VPath } from "../../../kernel/core/model/ids.ts";
 import { entryOf } from "../../../kernel/core/index/accessors.ts";
+import type { PackedIndex } from "../../../kernel/core/index/packed.ts";
 import { okResult, errorResult, type Result } from "../../../kernel/core/base/result.ts";
 import { errnoOf } from "../../process/io/os-error.ts";
 import { defineCommand, type ParsedCommand } from "../command.ts";
@@ -248,12 +249,12 @@ async function scanLocalDirectory(
   source: string,
   command: AuditCommand,
   reporter: Reporter,
-): ReturnType<typeof scanDirectoryIndex> {
+): Promise<Result<PackedIndex, "source">> {
   const scanned = await scanDirectoryIndex(source, reporter, excludingStorage(command, reporter, false), {
     copyOutsideLinks: command.copyOutsideLinks,
     blockSize: command.blockSize,
   });
-  if (!scanned.ok) return scanned;
+  if (!scanned.ok) return errorResult("source", scanned.detail);
   const marker = await planExecutables(
     [{ source, path: command.path }],
     [command],

@@ -26,6 +26,7 @@ import type { Reporter } from "../../client/report/reporter.ts";
 import { combineResults, parseDirOption } from "../args/path-arguments.ts";
 import { parseSingleCluster } from "../args/hosts.ts";
 import {
+  ALLOW_EMPTY_PIPE_OPTION,
   CONDITIONAL_REMARK,
   flag,
   ONE_CLUSTER_OPTIONS,
@@ -92,6 +93,7 @@ const OPTIONS = {
   written: DIRECTIVE_OPTIONS,
   changesFile: optional("--changes <FILE>", "read more changes from FILE, or from stdin if FILE is -"),
   exclude: EXCLUDE_OPTION,
+  allowEmpty: ALLOW_EMPTY_PIPE_OPTION,
   ...CHANGE_OPTIONS,
   dryRun: flag("--dry-run", "show the changes without deploying them"),
   trustedKeys: TRUSTED_BASE_OPTION,
@@ -115,7 +117,7 @@ export default defineCommand({
     ...DEFAULT_STATUSES,
     [SYSEXIT.ok]: "all changes were deployed (with `--dry-run`, printed)",
     [SYSEXIT.data]:
-      "a change cannot be applied or would publish a secret, a server sent invalid data, or the current version is signed by a revoked or untrusted key",
+      "a change cannot be applied or would publish a secret or a broken file, a server sent invalid data, or the current version is signed by a revoked or untrusted key",
     [SYSEXIT.noInput]:
       "no server has the path, a file to change does not exist, or a local file cannot be read",
     [SYSEXIT.local]: "temporary files or stdout cannot be written, or a local file changed during the upload",
@@ -150,7 +152,7 @@ async function patch(
   const changes = await loadChanges(command);
   if (typeof changes === "string") return failWithReason(reporter, "usage", changes);
   const filterTree = createTreeFilters(command, reporter);
-  const first = await expandPatch(changes, undefined, filterTree);
+  const first = await expandPatch(changes, undefined, filterTree, command.allowEmpty);
   if (!first.ok) return failWithReason(reporter, first.code, first.detail);
   warnAboutNamedFiles(reporter, first.value.named, command.dryRun);
   const run: PatchRun = { filterTree, command, reporter, changes, expanded: first.value, scans: 1 };

@@ -9,6 +9,7 @@ import { withSigningKeys } from "../session/load-credentials.ts";
 import { quoted } from "../../client/report/text-formatting.ts";
 import type { Reporter } from "../../client/report/reporter.ts";
 import {
+  ALLOW_EMPTY_PIPE_OPTION,
   CONDITIONAL_REMARK,
   DIR_OPTION,
   hidden,
@@ -20,11 +21,13 @@ import {
   CHANGE_OPTIONS,
 } from "../args/options.ts";
 import { type FileChangeResult, describeStagingError } from "../../client/update/change-file.ts";
+import { checkNamedFile, describeEmptyPipe } from "../../client/local/incomplete-files.ts";
 import { isPrivateEntry } from "../../client/local/permission-exposure.ts";
 import {
   awaitRescan,
   awaitSettling,
   hasLocalEntryChanged,
+  isPipe,
   observeLocalEntry,
   copyContent,
 } from "../workflows/patch/local-snapshot.ts";
@@ -33,8 +36,6 @@ import { IS_WINDOWS } from "../../process/platform.ts";
 import { parseFileCommand, runFileCommand, FILE_COMMAND_STATUSES } from "../workflows/file-command.ts";
 
 const SOURCE_OPTION = required("-s, --source <FILE>", "local file to upload, or - for standard input");
-const EMPTY_PIPE_WARNING =
-  "the pipe is empty, so an empty file is deployed; if the command that writes to it has failed, run `ciruela rollback`";
 
 export default defineCommand({
   options: {
@@ -48,6 +49,7 @@ export default defineCommand({
       ],
     },
     file: required("-f, --file <PATH>", "destination within the deployed directory, such as /data.json"),
+    allowEmpty: ALLOW_EMPTY_PIPE_OPTION,
     ...CHANGE_OPTIONS,
     trustedKeys: TRUSTED_BASE_OPTION,
     plain: PLAIN_OPTION,
@@ -62,7 +64,7 @@ export default defineCommand({
     ...FILE_COMMAND_STATUSES,
     [EXIT.ok]: "the upload succeeded",
     [EXIT.destination]:
-      "a path is invalid, the local file cannot be read or keeps changing, or temporary files cannot be written",
+      "a path is invalid, the local file cannot be read, keeps changing or is known to be broken, or temporary files cannot be written",
   },
   uploads: true,
   exits: EXIT_BY_ERROR,
@@ -76,7 +78,7 @@ export default defineCommand({
       mustExist: false,
       // Copy the local file only on the first upload attempt, because it may be a pipe that cannot be read again.
       prepare: async ({ staged }, before) =>
-        before === null ? stageLocalFile(local, staged, reporter) : null,
+        before === null ? stageLocalFile(local, staged, command.allowEmpty, reporter) : null,
       rewriteReport: (report) => withPrivateFileWarning(report, local),
     });
   }),
@@ -89,19 +91,25 @@ export default defineCommand({
 async function stageLocalFile(
   local: string,
   staged: string,
+  allowEmpty: boolean,
   reporter: Reporter,
 ): Promise<FileChangeResult | null> {
+  const name = `--source ${quoted(local)}`;
+  const refuse = (message: string): FileChangeResult => ({ kind: "failed", code: "broken_source", message });
+  const checkPipe = (): FileChangeResult | null =>
+    allowEmpty || statSync(staged).size > 0 ? null : refuse(describeEmptyPipe(name));
   try {
     if (isWindowsStdin(local))
-      return await pipeline(process.stdin, createWriteStream(staged)).then(() => null);
+      return await pipeline(process.stdin, createWriteStream(staged)).then(checkPipe);
     for (let attempt = 1; ; attempt++) {
       const entry = observeLocalEntry(Buffer.from(local), true);
       await copyContent(local, staged);
       setExecutable(staged, (entry.stats.mode & 0o100) !== 0);
       await awaitSettling(attempt);
-      if (entry.stats.isFIFO() && statSync(staged).size === 0)
-        reporter.note(`warning: ${EMPTY_PIPE_WARNING}`);
-      if (!entry.stats.isFile() || !hasLocalEntryChanged(entry, staged)) return null;
+      if (!entry.stats.isFile()) return isPipe(entry.stats) ? checkPipe() : null;
+      const refusal = checkNamedFile(entry.file, name);
+      if (refusal !== null) return refuse(refusal);
+      if (!hasLocalEntryChanged(entry, staged)) return null;
       const message = await awaitRescan({ file: entry.file }, attempt, reporter);
       if (message !== null) return { kind: "failed", code: "source", message };
     }

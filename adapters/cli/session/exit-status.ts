@@ -91,6 +91,7 @@ export const SYSEXIT_BY_REASON = {
   source_changed: SYSEXIT.local,
   sensitive_file: SYSEXIT.data,
   ignore_pattern: SYSEXIT.data,
+  broken_source: SYSEXIT.data,
   unknown_server: SYSEXIT.usage,
   ambiguous_server: SYSEXIT.usage,
   invalid_list: SYSEXIT.usage,

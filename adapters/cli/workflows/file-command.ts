@@ -36,9 +36,10 @@ export async function runFileCommand(...args: Parameters<typeof changeFile>): Pr
     return EXIT.ok;
   }
   const { code, message } = result;
+  if (code === "keys") return reporter.fail(code, message, EXIT_BY_ERROR.keys);
   return reporter.fail(
     code,
     message,
-    code === "source" || code === "keys" ? EXIT_BY_ERROR[code] : EXIT.upload,
+    code === "source" || code === "broken_source" ? EXIT_BY_ERROR.source : EXIT.upload,
   );
 }

@@ -9,9 +9,10 @@ import type { AppliedExclusions } from "../../../kernel/storage/source/exclusion
 import { resolveLink, type TreeLookup } from "../../../kernel/storage/source/link-resolution.ts";
 import { absolutePathsOf } from "./absolute-paths.ts";
 import { createConsentTest } from "./named-entries.ts";
+import { summariseNames } from "./sensitive-files.ts";
 import type { SourceListing } from "./source-listing.ts";
 
-export const LEAVES_SOURCE = "leaves the source";
+const LEAVES_SOURCE = "leaves the source";
 
 /** `cause` completes "the link ...". */
 export type DanglingLink = { readonly path: ByteString; readonly cause: string };
@@ -46,4 +47,21 @@ export function findDanglingLinks(
     const cause = causeOf(path);
     return cause === null || isIntended(path, false) ? [] : [{ path, cause }];
   });
+}
+
+/** @param copiesLinks the value of `--copy-outside-links`, or undefined if the command does not have that option */
+export function describeDanglingLinks(
+  links: readonly DanglingLink[],
+  nameOf: (path: ByteString) => string,
+  copiesLinks: boolean | undefined,
+): string {
+  const names = summariseNames(links, ({ path, cause }) => `${nameOf(path)} ${cause}`);
+  const describe = (remedy: string): string => `symbolic links without their targets: ${names} (${remedy})`;
+  if (copiesLinks === undefined || !links.some(({ cause }) => cause === LEAVES_SOURCE))
+    return describe("replace each link with a copy");
+  return describe(
+    copiesLinks
+      ? "create the missing targets, which cannot be copied"
+      : "use --copy-outside-links, or replace each link with a copy",
+  );
 }

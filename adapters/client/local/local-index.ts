@@ -22,7 +22,11 @@ import type { Storage } from "../../runtime/ports.ts";
 import { errnoOf } from "../../process/io/os-error.ts";
 import { quoted } from "../report/text-formatting.ts";
 import type { Reporter } from "../report/reporter.ts";
-import { formatSourceError } from "../report/notices/upload-messages.ts";
+import {
+  formatSourceError,
+  isSourceRefusal,
+  type SourceRefusalCode,
+} from "../report/notices/upload-messages.ts";
 import { type BlockSize, prescribedBytesOf } from "../input/block-size.ts";
 
 type ScanOptions = {
@@ -32,6 +36,8 @@ type ScanOptions = {
   /** If true, the hashes that an upload has cached are used. The cache is not updated. */
   readonly cache?: boolean | undefined;
 };
+
+type ScanResult = Result<PackedIndex, "source" | SourceRefusalCode>;
 
 /**
  * Scans a local directory and returns its index.
@@ -45,7 +51,7 @@ export async function scanDirectoryIndex(
   reporter?: Reporter,
   wrap = (disk: Storage): Storage => disk,
   { signal, copyOutsideLinks, blockSize, cache }: ScanOptions = {},
-): Promise<Result<PackedIndex, "source">> {
+): Promise<ScanResult> {
   const disk = await (await import("./source-storage.ts")).createSourceStorage(1, cache, copyOutsideLinks);
   const scan = createScan(directory as RootName, prescribedBytesOf(blockSize));
   return runScan(scan, wrap(disk), reporter, signal).finally(() => disk.close());
@@ -56,7 +62,7 @@ async function runScan(
   storage: Storage,
   reporter?: Reporter,
   signal?: AbortSignal,
-): Promise<Result<PackedIndex, "source">> {
+): Promise<ScanResult> {
   const directory = scan.root;
   const queue: ScanRequest[] = [];
   for (;;) {
@@ -71,7 +77,10 @@ async function runScan(
     const outcome = finishScanStep(scan, next.step, result, now().mono);
     if (outcome.kind === "complete") return okResult(await buildIndex(outcome.scanned.tree));
     if (outcome.kind === "failed")
-      return errorResult("source", formatSourceError({ source: directory, ...outcome }));
+      return errorResult(
+        isSourceRefusal(outcome.code) ? outcome.code : "source",
+        formatSourceError({ source: directory, ...outcome }),
+      );
     if (outcome.kind === "rescan") reporter?.report({ type: "rescan", source: directory, ...outcome.rescan });
   }
 }

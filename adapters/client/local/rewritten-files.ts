@@ -24,11 +24,11 @@ const HEADER_BYTES = 20;
 const BYTECODE_PATH = /\/__pycache__\/[^/]+$/;
 /** A magic number that ends in CR LF, and then 32 bits of flags, which are 0 unless the file is hash-based (PEP 552). */
 const TIMED_BYTECODE = { offset: 2, bytes: "\r\n\0\0\0\0" };
-const SQLITE_MAGIC = "SQLite format 3\0";
+export const SQLITE_MAGIC = "SQLite format 3\0";
 /** The file format's write and read versions. */
 const WAL_MODE = { offset: 18, bytes: "\x02\x02" };
 /** A database consists of whole pages, whose size is a multiple of this. */
-const SQLITE_PAGE_BYTES_MIN = 512;
+export const SQLITE_PAGE_BYTES_MIN = 512;
 const LIKELY_DATABASE_NAME = /db3?$|sqlite/i;
 
 /** Returns the local file or the bytes of an entry. */
@@ -62,8 +62,8 @@ export function findRewrittenFiles(
 }
 
 /** Spreads the reads evenly, because neighbouring files usually come from the same tool. */
-function sample(entries: readonly number[]): readonly number[] {
-  const stride = Math.ceil(entries.length / READS_MAX);
+export function sample(entries: readonly number[], countMax = READS_MAX): readonly number[] {
+  const stride = Math.ceil(entries.length / countMax);
   return entries.filter((_, nth) => nth % stride === 0);
 }
 

@@ -34,7 +34,7 @@ export function describeRewrittenFiles(
   if (databases.length > 0)
     warnings.push({
       reason: "sqlite_wal",
-      message: `${verb} a SQLite database in WAL mode: ${summariseNames(databases, (path) => quoted(nameOf(path)))}; its readers must create files beside it, which fails or damages the version; run \`sqlite3 FILE 'PRAGMA journal_mode=DELETE'\`, ${directory === null ? "because this file alone is also missing any commit that is still in its -wal file" : "or add the pattern !NAME if they open it with immutable=1"}`,
+      message: `${verb} a SQLite database in WAL mode: ${summariseNames(databases, (path) => quoted(nameOf(path)))}; its readers must create files beside it, which fails or damages the version; run \`sqlite3 FILE 'PRAGMA journal_mode=DELETE'\`, ${directory === null ? "unless" : "or add the pattern !NAME if"} they open it with immutable=1`,
     });
   return warnings;
 }

@@ -1,5 +1,5 @@
 /**
- * Applies exclusions to the directories that the user names, and refuses a source that would publish a secret.
+ * Applies exclusions to the directories that the user names, and refuses a source that would publish a secret or a broken file.
  *
  * Only a walk that carries rules reads ignore files. The temporary directories of `edit`, `put-file`, `patch` and mounts
  * are therefore uploaded whole, even if they contain a `.ciruelaignore`.
@@ -23,19 +23,22 @@ import { readTextFile } from "../../config/text-file.ts";
 import { pathWithin } from "../../process/io/path-within.ts";
 import type { Storage } from "../../runtime/ports.ts";
 import { jsonObject } from "../report/json-schema.ts";
+import type { SourceRefusalCode } from "../report/notices/upload-messages.ts";
 import { type Reporter, printWarning } from "../report/reporter.ts";
 import { printable, quoted, shellQuote, textOfPath } from "../report/text-formatting.ts";
 import { CLUSTERS_DIRECTORY_NAME, PROJECT_FILE_NAME } from "../project/target.ts";
 import type { UploadSettings } from "../settings.ts";
 import type { WARNING_REASONS } from "../report/warning-codes.ts";
-import { findDanglingLinks, LEAVES_SOURCE } from "./dangling-links.ts";
+import { describeDanglingLinks, findDanglingLinks } from "./dangling-links.ts";
 import { tableOfTree } from "./entry-table.ts";
+import { describeIncompleteFiles, findIncompleteFiles } from "./incomplete-files.ts";
+import { createConsentTest } from "./named-entries.ts";
 import { describePatternMistakes } from "./pattern-mistakes.ts";
 import { precompose } from "./precompose.ts";
 import { findRewrittenFiles } from "./rewritten-files.ts";
 import { describeExposedFiles, summariseNames } from "./sensitive-files.ts";
 import { listingOf, type SourceListing } from "./source-listing.ts";
-import { findSourceSecrets, type ScannedSource } from "./source-secrets.ts";
+import { findSourceSecrets, localFileOf, type ScannedSource } from "./source-secrets.ts";
 import { describeRewrittenFiles } from "./rewritten-warnings.ts";
 
 export type ExclusionOptions = Pick<UploadSettings, "project" | "copyOutsideLinks"> & {
@@ -52,7 +55,14 @@ export type ExclusionReport = AppliedExclusions &
     readonly hasFiles: boolean;
   };
 
-export type SourceRefusal = ErrorResult<"sensitive_file" | "ignore_pattern">;
+export type SourceRefusal = ErrorResult<SourceRefusalCode>;
+
+/** The reasons to refuse a source. Mistaken patterns and broken entries are clauses of the message. */
+type SourceFaults = {
+  readonly secrets: readonly ExposedFile[];
+  readonly mistakes: readonly string[];
+  readonly broken: readonly string[];
+};
 
 const ROOT = "/" as ByteString;
 /** Every other pattern takes precedence over this list. */
@@ -170,7 +180,7 @@ export function createSourceReviewer(
     if (isNew(message)) printWarning(reporter, { reason, message });
   };
   return (report) => {
-    const { source, prefix, rules, excluded, listing, hasFiles } = report;
+    const { source, rules, excluded, hasFiles } = report;
     const localPath = (path: ByteString): string => join(source, textOfPath(path));
     const mistakes = describePatternMistakes(report, project?.directory ?? ".");
     for (const path of dryRun ? excluded : []) {
@@ -187,26 +197,12 @@ export function createSourceReviewer(
       return null;
     }
     const secrets = findSourceSecrets(report, copyOutsideLinks === true);
-    if (secrets.length + mistakes.length > 0)
-      return describeRefusal(report, secrets, mistakes, project !== undefined);
+    const broken = describeBrokenEntries(report, copyOutsideLinks);
+    if (secrets.length + mistakes.length + broken.length > 0)
+      return describeRefusal(report, { secrets, mistakes, broken }, project !== undefined);
     const omitted = dryRun ? [] : findOmittedGitData(report);
     const note = `note: the scan leaves out Git data: ${summariseNames(omitted, (path) => quoted(localPath(path)))}; to deploy it, add the pattern !.git`;
     if (omitted.length > 0 && isNew(note)) reporter.note(note);
-    const verb = dryRun ? "would publish" : "publishing";
-    const links = findDanglingLinks(source, listing, report, prefix);
-    if (links.length > 0) {
-      const names = summariseNames(links, ({ path, cause }) => `${quoted(localPath(path))} ${cause}`);
-      const fix =
-        !links.some(({ cause }) => cause === LEAVES_SOURCE) || copyOutsideLinks === undefined
-          ? "replace each link with a copy"
-          : copyOutsideLinks
-            ? "create the missing targets, which cannot be copied"
-            : "use --copy-outside-links, replace each link with a copy";
-      warn(
-        "dangling_link",
-        `${verb} symbolic links without their targets: ${names}; ${fix}, or add the pattern !NAME if the servers have its target`,
-      );
-    }
     const rewritten = findRewrittenFiles(source, report.table, rules);
     for (const { reason, message } of describeRewrittenFiles(rewritten, localPath, source, dryRun))
       warn(reason, message);
@@ -221,24 +217,45 @@ function findOmittedGitData({ rules, excluded }: ExclusionReport): readonly Byte
   return excluded.filter((path) => /\/\.git\/?$/.test(path) && !isExcludedByUser(path));
 }
 
+/** Returns one clause for each kind of entry that would be broken on the servers, and then the override. */
+function describeBrokenEntries(report: ExclusionReport, copiesLinks: boolean | undefined): readonly string[] {
+  const { source, prefix, rules, table, excluded, listing } = report;
+  const nameOf = (path: ByteString): string => quoted(join(source, textOfPath(path)));
+  const isIntended = createConsentTest(rules);
+  const links = findDanglingLinks(source, listing, report, prefix);
+  const files = findIncompleteFiles(table, excluded, (path) => localFileOf(source, path)).filter(
+    ({ path }) => !isIntended(path, false),
+  );
+  const [first] = [...links, ...files];
+  if (first === undefined) return [];
+  return [
+    ...(links.length > 0 ? [describeDanglingLinks(links, nameOf, copiesLinks)] : []),
+    ...describeIncompleteFiles(files, nameOf),
+    `to publish an entry as it is, name it in a negated pattern such as --exclude ${patternOf(first.path, "!")}`,
+  ];
+}
+
+function patternOf(path: ByteString, prefix = ""): string {
+  return printable(shellQuote(`${prefix}${textOfPath(path).replace(/[*?[\\]| $/g, "\\$&")}`));
+}
+
 function describeRefusal(
   { source }: ExclusionReport,
-  secrets: readonly ExposedFile[],
-  mistakes: readonly string[],
+  { secrets, mistakes, broken }: SourceFaults,
   hasTarget: boolean,
 ): SourceRefusal {
   const [first] = secrets;
-  if (first === undefined)
+  if (first === undefined && broken.length === 0)
     return errorResult("ignore_pattern", `nothing was uploaded: ${mistakes.join("; ")}`);
+  const refusal = "nothing was uploaded, because that would publish";
+  if (first === undefined)
+    return errorResult("broken_source", `${refusal} ${[...broken, ...mistakes].join("; ")}`);
   const files = describeExposedFiles(secrets, (path) => quoted(join(source, textOfPath(path))));
   const unused =
     !hasTarget && existsSync(PROJECT_FILE_NAME)
       ? ` (the exclusions in ${PROJECT_FILE_NAME} apply only if you use --target instead of a host)`
       : "";
-  const example = printable(shellQuote(`!${textOfPath(first.path).replace(/[*?[\\]| $/g, "\\$&")}`));
-  const remedy = `exclude them with --exclude or in .ciruelaignore${unused}, or publish a file on purpose with a negated pattern such as ${example}`;
-  return errorResult(
-    "sensitive_file",
-    `nothing was uploaded, because that would publish ${[files, ...mistakes, remedy].join("; ")}`,
-  );
+  const remedy = `exclude each with a pattern such as ${patternOf(first.path)} in --exclude or .ciruelaignore${unused}, or publish a file on purpose with a negated pattern such as ${patternOf(first.path, "!")}`;
+  const others = broken.length > 0 ? [`it would also publish ${broken.join("; ")}`] : [];
+  return errorResult("sensitive_file", `${refusal} ${[files, ...mistakes, remedy, ...others].join("; ")}`);
 }

@@ -22,11 +22,15 @@ export type ScannedSource = {
 /** `hf download --local-dir` writes the list of a model's files with mode 0600. Its token is elsewhere. */
 const MODEL_LISTING = /\/\.cache\/huggingface\/trees\/\w+\.json$/;
 
+export function localFileOf(source: string, path: ByteString): Buffer {
+  return Buffer.concat([Buffer.from(source), bytesOf(path)]);
+}
+
 export function findSourceSecrets(
   { source, rules, table, closed }: ScannedSource,
   copiesOutsideLinks: boolean,
 ): readonly ExposedFile[] {
-  const fileOf = (path: ByteString): Buffer => Buffer.concat([Buffer.from(source), bytesOf(path)]);
+  const fileOf = (path: ByteString): Buffer => localFileOf(source, path);
   const isInPackage = createPackageTest(table);
   // A workspace links its own packages into `node_modules`, and a copy of one has the user's own files.
   const isWorkspaceCopy = (path: ByteString): boolean =>

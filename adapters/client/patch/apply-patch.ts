@@ -4,6 +4,7 @@
  * It downloads and verifies the index, applies the edits to it, and uploads the result as one conditional replace. The client needs only
  * the files that it adds. `kernel/client/update/change.ts` decides when to read, upload and redo.
  */
+import type { SourceRefusal } from "../local/source-exclusions.ts";
 import {
   applyChange,
   type ChangeSettings,
@@ -55,8 +56,7 @@ export type PatchSettings = UploadSettings &
     readonly skipsUnchanged?: boolean;
   };
 
-type PatchErrorCode =
-  ReadErrorCode | "usage" | "keys" | "source" | "source_changed" | "sensitive_file" | "ignore_pattern";
+type PatchErrorCode = ReadErrorCode | "usage" | "keys" | "source" | "source_changed" | SourceRefusal["code"];
 /** With `retry`, the attempt starts again from reading the current version. */
 export type PatchStep<Value> = Result<Value, PatchErrorCode> | "retry";
 
@@ -205,7 +205,7 @@ async function prepareAttempt(run: PatchRun, base: BaseVersion): Promise<Prepare
   if (!staged.ok) return exit(failureOf(staged));
   if (settings.dryRun || (settings.skipsUnchanged === true && !isIncluded && isConfirmedNewest(base))) {
     const added = await scanDirectoryIndex(directory, undefined, undefined, { blockSize: index.blockBytes });
-    if (!added.ok) return exit({ kind: "unscannable", code: added.code, message: added.detail });
+    if (!added.ok) return exit({ kind: "unscannable", code: "source", message: added.detail });
     const tree = adoptWrittenFiles(overlay(edited.base, added.value), index, added.value);
     if (settings.dryRun || differencesBetween(index, tree).length === 0)
       return exit({

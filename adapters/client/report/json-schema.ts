@@ -189,6 +189,7 @@ export const JSON_SCHEMAS = {
   error: {
     reason: "string",
     message: "string",
+    "cause?": "string",
     "source?": "string",
     "cluster?": "string",
     "path?": "string",

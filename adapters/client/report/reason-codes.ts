@@ -236,6 +236,10 @@ export const SOURCE_REASONS = {
     "an exclusion pattern does not match what was intended, so it would publish what it was written to exclude",
     "correct the pattern as the message describes, and check the result with `--dry-run`",
   ],
+  broken_source: [
+    "the input is [known to be broken](exclusions.md#broken-input): an empty pipe, a link without its target, a Git LFS pointer, or a SQLite database with commits in its log",
+    "fix it as the message describes, or publish it on purpose with a negated pattern such as `!uploads`, or `--allow-empty` for a pipe",
+  ],
   sensitive_file: [
     "the command would publish a [secret](exclusions.md#sensitive-files), or restore a file that the destination excludes",
     "exclude the file, or publish it on purpose with a negated pattern such as `!.env`, with `put-file`, or by naming the stored version",
@@ -377,6 +381,10 @@ export const COMMAND_REASONS = {
   project: [
     "ciruela.yaml is invalid, or does not have the target or setting that the command needs",
     "fix the line given in the message",
+  ],
+  would_fail: [
+    "a dry run found that the upload would fail, with the reason code in `cause`",
+    "follow the advice in the message",
   ],
   ambiguous_rollback: [
     "a plain `rollback` follows a rollback or a deployment that is not live, which is only a warning without `on-ambiguity: refuse`; or `--from` names a build that a later change to files keeps live, or may",

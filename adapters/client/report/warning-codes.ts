@@ -72,10 +72,6 @@ export const WARNING_REASONS = {
     "`status` found a deleted or expired path on a server that does not support records",
     "upgrade the servers that the message names",
   ],
-  repeated_option: [
-    "an option that takes one value was given different values, and only the last one is used",
-    "remove the others, or run the command once for each value",
-  ],
   version_skipped: [
     "`rollback` skipped a version for the cause that the message names, such as a failed hook or rollout",
     "to restore that version, name it with `--to`",
@@ -148,10 +144,6 @@ export const WARNING_REASONS = {
     "`promote` has left out files that the destination excludes",
     "exclude them from the source of the promotion too",
   ],
-  dangling_link: [
-    "a symbolic link leaves the source, or points to an excluded path",
-    "add `--copy-outside-links`, replace it with a copy, or name it in a negated pattern such as `!uploads` if the servers have its target",
-  ],
   block_size_changed: [
     "the version has another [block size](block-sizes.md) than the one that it replaces, so its large files are transferred and stored again",
     "set `block-size` in the target to keep one size",
@@ -187,10 +179,6 @@ export const WARNING_REASONS = {
   undefined_key: [
     "a program passed `key: undefined` to the library, which then uses the default keys",
     "set the variable that should hold the key, or omit the option",
-  ],
-  would_fail: [
-    "a dry run found that the upload would fail, with the reason code in `cause`",
-    "follow the advice in the message",
   ],
   relayed: [
     "the servers in `hosts` were not reached directly, so the server in `host` relayed their responses",

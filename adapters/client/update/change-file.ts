@@ -78,7 +78,7 @@ export type FileChangeResult = {
   | { readonly kind: "unchanged"; readonly message: string }
   | {
       readonly kind: "failed";
-      readonly code: "remote" | "source" | "keys" | "not_signed" | RefusalMessage["code"];
+      readonly code: "remote" | "source" | "broken_source" | "keys" | "not_signed" | RefusalMessage["code"];
       readonly message: string;
       /** The cause of a `remote` error. */
       readonly cause?: ClientErrorCode;

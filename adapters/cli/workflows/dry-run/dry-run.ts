@@ -7,6 +7,7 @@ import type { IndexBody } from "../../../../kernel/core/index/builder.ts";
 import { KIND_DIRECTORY, KIND_LINK, type PackedIndex } from "../../../../kernel/core/index/packed.ts";
 import { hashOfBlock, kindOf, locateBlock } from "../../../../kernel/core/index/accessors.ts";
 import { type ClusterJob, SOURCE_EMPTY } from "../../../../kernel/client/upload/uploader.ts";
+import type { VPath } from "../../../../kernel/core/model/ids.ts";
 import type { RootName } from "../../../../kernel/storage/io/syscall-types.ts";
 import { buildIdOf, recordIndex, recordSurvey } from "../../../../kernel/client/deployment/build-ids.ts";
 import type { DeploymentCommand } from "../../../client/deployment/command.ts";
@@ -35,7 +36,7 @@ import { entryChangeToJson, formatChangeTotals, formatEntryChange } from "../../
 import { formatUploadName } from "../../../client/report/notices/upload-messages.ts";
 import { describeDenial } from "../../../client/connection/diagnostics.ts";
 import type { ClusterOptions } from "../../args/options.ts";
-import { previewDeployment } from "../../../client/deployment/preview.ts";
+import { type DeploymentPreview, previewDeployment } from "../../../client/deployment/preview.ts";
 import { describePredictedEmptying } from "../../../client/deployment/empty-messages.ts";
 import { commonBlockBytes } from "../../../../kernel/core/index/block-size.ts";
 import { describeBlockSizeChange } from "../../../client/report/notices/upload-warnings.ts";
@@ -49,7 +50,7 @@ type SyncCommand = PreviewSettings &
 type UserKeys = { readonly keys: readonly SigningKey[]; readonly isUnusable: boolean };
 type Preview = UserKeys & { readonly session: DeploymentSession };
 
-/** Previews every upload without sending it, and returns an exit status with the same meaning as for a real upload. */
+/** Previews every upload without sending it, and returns the exit status that it predicts. */
 export async function previewSync(command: SyncCommand, reporter: Reporter): Promise<number> {
   const userKeys = await loadKeys(command, reporter);
   const marker = await planUploadExecutables(command.uploads, command, reporter);
@@ -58,7 +59,8 @@ export async function previewSync(command: SyncCommand, reporter: Reporter): Pro
   if (!record.ok) return reporter.fail(record.code, record.detail, EXIT.usage);
   const deployment = { ...command, intent: "deploy", record: record.value } as const;
   const session = new DeploymentSession(deployment, userKeys.keys, reporter);
-  let status: number = EXIT.ok;
+  const preview = { ...userKeys, session };
+  let status: number = userKeys.isUnusable ? EXIT.usage : EXIT.ok;
   const indexes = new Map<string, PackedIndex>();
   for (const job of command.uploads) {
     let sourceIndex = indexes.get(job.source);
@@ -68,16 +70,13 @@ export async function previewSync(command: SyncCommand, reporter: Reporter): Pro
         blockSize: command.blockSize,
         cache: command.cache,
       });
-      if (!scanned.ok) return reporter.fail("source", scanned.detail, EXIT.destination);
+      if (!scanned.ok) return reporter.fail(scanned.code, scanned.detail, EXIT.destination);
       sourceIndex = await markIndex(marker.value, job.source, scanned.value);
       indexes.set(job.source, sourceIndex);
     }
     for (const cluster of command.clusters) {
-      if (await previewUpload(command, job, cluster, sourceIndex, { ...userKeys, session }, reporter))
-        continue;
-      const uploadName = formatUploadName({ cluster: cluster.name, path: job.path });
-      const advice = command.access.diagnostics.unreachableAdvice("check the host and port");
-      status = reporter.fail("unreachable", `${uploadName}: no server responded: ${advice}`, EXIT.upload);
+      const predicted = await previewUpload(command, job, cluster, sourceIndex, preview, reporter);
+      status ||= predicted;
     }
   }
   return status;
@@ -92,18 +91,15 @@ export async function previewPromotion(
   const { path, mode, origin } = command;
   const upload = { source: origin.label as RootName, path, mode, oldImage: null };
   const preview = { keys, isUnusable: false, session: new DeploymentSession(command, keys, reporter) };
-  for (const cluster of command.clusters)
-    if (!(await previewUpload(command, upload, cluster, await buildIndex(build), preview, reporter)))
-      return reporter.fail(
-        "unreachable",
-        `no response from ${cluster.entryPoints.join(" ")}: check the host and port`,
-        EXIT.upload,
-        { path },
-      );
+  const index = await buildIndex(build);
+  for (const cluster of command.clusters) {
+    const status = await previewUpload(command, upload, cluster, index, preview, reporter);
+    if (status !== EXIT.ok) return status;
+  }
   return EXIT.ok;
 }
 
-/** Warns about key problems that would make the real upload fail. A dry run needs no key, so it continues. */
+/** Reports key errors that would make the real upload fail. A dry run needs no key, so it continues. */
 async function loadKeys(
   { identityFiles, identityVariables }: SyncCommand,
   reporter: Reporter,
@@ -118,7 +114,7 @@ async function loadKeys(
   return { keys: [], isUnusable: errors.length > 0 };
 }
 
-/** Prints the preview of one upload to one cluster. Returns false if no server responded. */
+/** Prints the preview of one upload to one cluster. Returns the exit status that the upload would have. */
 async function previewUpload(
   command: PreviewSettings,
   job: DirectoryUpload,
@@ -126,7 +122,7 @@ async function previewUpload(
   build: PackedIndex,
   { keys, isUnusable, session }: Preview,
   reporter: Reporter,
-): Promise<boolean> {
+): Promise<number> {
   const { path, source, mode } = job;
   const { name } = cluster;
   const planned = await previewDeployment(
@@ -142,10 +138,7 @@ async function previewUpload(
   const newBytes = countNewBytes(index, old);
   const changed = old === null ? null : changesBetween(old, index).length;
   const uploadName = formatUploadName({ cluster: name, path });
-  if (failure !== null) {
-    const message = `the upload would fail: ${failure.detail}`;
-    printWarning(reporter, { reason: "would_fail", cause: failure.code, message, cluster: name, path });
-  }
+  const status = reportPredictedFailure(command, planned, { cluster: name, path }, reporter);
   if (failure === null && old !== null && commonBlockBytes(old, index) === null) {
     const message = describeBlockSizeChange(path, index.blockBytes);
     printWarning(reporter, { reason: "block_size_changed", message, cluster: name, path });
@@ -181,7 +174,7 @@ async function previewUpload(
       reporter.terminal.conclude(
         renderSyncPreview({ ...preview, obstacle: failureText ?? obstacle, changeLines, totals }),
       );
-    return hasResponded;
+    return status;
   }
   const refusal =
     emptying !== null
@@ -230,7 +223,29 @@ async function previewUpload(
   for (const each of changeLines) reporter.data(each, null);
   const outcome = failureText ?? (totals === null ? null : (obstacle ?? totals));
   if (outcome !== null) reporter.note(`${uploadName}: ${outcome}; nothing was changed`);
-  return hasResponded;
+  return status;
+}
+
+function reportPredictedFailure(
+  { access }: PreviewSettings,
+  { hasResponded, emptying, failure }: DeploymentPreview,
+  subject: { readonly cluster: string; readonly path: VPath },
+  reporter: Reporter,
+): number {
+  const uploadName = formatUploadName(subject);
+  if (!hasResponded) {
+    const advice = access.diagnostics.unreachableAdvice("check the host and port");
+    return reporter.fail(
+      "unreachable",
+      `${uploadName}: no server responded: ${advice}`,
+      EXIT.upload,
+      subject,
+    );
+  }
+  const fail = (cause: string, detail: string, status: number): number =>
+    reporter.fail("would_fail", `the upload would fail: ${detail}`, status, { ...subject, cause });
+  if (emptying !== null) return fail(SOURCE_EMPTY, describePredictedEmptying(emptying), EXIT.destination);
+  return failure === null ? EXIT.ok : fail(failure.code, failure.detail, EXIT.upload);
 }
 
 function countEntries(index: PackedIndex): { files: number; directories: number; links: number } {

@@ -233,3 +233,8 @@ function describeUnsettled({ unsettled }: LocalChange): string {
   );
   return `; excluded or short-lived files keep changing ${names}: pause their writers, put each in a separate patch, or use \`ciruela sync\``;
 }
+
+/** Some shells, and Node.js, connect a pipeline with sockets. A device such as `/dev/null` is empty on purpose. */
+export function isPipe(stats: LocalEntry["stats"]): boolean {
+  return stats.isFIFO() || stats.isSocket();
+}

@@ -18,6 +18,7 @@ import {
   isMissingEntryError,
   type LocalChange,
   type LocalEntry,
+  isPipe,
   observeLocalEntry,
 } from "./local-snapshot.ts";
 import type { PatchChange } from "./patch-changes.ts";
@@ -25,6 +26,7 @@ import { isWriteError, formatTemporaryFileError } from "../../../client/local/te
 import { quoted, textOfPath } from "../../../client/report/text-formatting.ts";
 import { setExecutable } from "../../../disk/portable/file-modes.ts";
 import { createPathStager, UnstageablePath } from "../../../client/local/staged-paths.ts";
+import { checkNamedFile, describeEmptyPipe } from "../../../client/local/incomplete-files.ts";
 import type { NamedFile } from "../../../client/local/rewritten-warnings.ts";
 import type { SourceRefusal } from "../../../client/local/source-exclusions.ts";
 
@@ -67,6 +69,7 @@ type ExpansionState = {
   readonly edits: TreeEdit[];
   readonly locals: Map<number, LocalSource>;
   readonly skipped: string[];
+  readonly allowEmpty: boolean;
   readonly named: NamedFile[];
   readonly closed: string[];
   readonly refusals: SourceRefusal[];
@@ -85,9 +88,11 @@ export async function expandPatch(
   changes: readonly PatchChange[],
   previous?: ExpandedPatch,
   filterTree?: TreeFilterFactory,
+  allowEmpty = false,
 ): Promise<Result<ExpandedPatch, "source"> | SourceRefusal> {
   const expansion: ExpansionState = {
     filterTree,
+    allowEmpty,
     named: [],
     edits: [],
     locals: new Map(),
@@ -134,7 +139,10 @@ async function expandNamedPath(
 ): Promise<void> {
   const { edits, locals, pipes } = expansion;
   const entry = pipes.has(change) ? null : observeLocalEntry(file, true);
+  const name = quoted(textOfPath(byteString(file)));
   if (entry?.stats.isFile() === true) {
+    const refusal = checkNamedFile(file, name);
+    if (refusal !== null) expansion.refusals.push(errorResult("broken_source", refusal));
     expansion.named.push({ path, size: entry.stats.size, content: file.toString() });
     return expandEntry(entry, path, expansion, null);
   }
@@ -147,6 +155,8 @@ async function expandNamedPath(
   }
   const bytes = pipes.get(change) ?? (await buffer(openReadStream(file)));
   pipes.set(change, bytes);
+  if (entry !== null && isPipe(entry.stats) && bytes.length === 0 && !expansion.allowEmpty)
+    expansion.refusals.push(errorResult("broken_source", describeEmptyPipe(name)));
   expansion.named.push({ path, size: bytes.length, content: bytes });
   locals.set(edits.length, { kind: "piped", file, bytes });
   edits.push({ kind: "put", path, executable: false });

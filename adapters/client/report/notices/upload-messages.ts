@@ -75,6 +75,14 @@ function formatUtcTime(ms: number): string {
   return `${new Date(ms).toISOString().slice(0, 19).replace("T", " ")} UTC`;
 }
 
+const SOURCE_REFUSALS = ["sensitive_file", "ignore_pattern", "broken_source"] as const;
+/** The client could read the source, but must not publish it. The error's detail is a complete message. */
+export type SourceRefusalCode = (typeof SOURCE_REFUSALS)[number];
+
+export function isSourceRefusal(code: string): code is SourceRefusalCode {
+  return SOURCE_REFUSALS.some((each) => each === code);
+}
+
 export function formatSourceError({ source, code, detail }: Omit<ReportOf<"error">, "type">): string {
   // If the source directory itself is missing, its path is probably mistyped, so give different advice than for a file
   // that was removed during the scan.
@@ -82,7 +90,7 @@ export function formatSourceError({ source, code, detail }: Omit<ReportOf<"error
     return `${quoted(source)}: no such directory: check the path`;
   // A version on the servers has no local directory, and its errors include their own advice.
   if (code === "io" && source === "") return printable(detail);
-  if (code === "sensitive_file" || code === "ignore_pattern") return detail;
+  if (isSourceRefusal(code)) return detail;
   if (code === "ignore_file") return `${quoted(source)}: ${printable(detail)}`;
   if (code === "changed_while_uploaded")
     return `${quoted(join(source, detail))} changed during the upload: try again when nothing is writing to the source`;

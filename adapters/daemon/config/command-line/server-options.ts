@@ -85,7 +85,11 @@ export function parseServerOptions(
     (text) => (output += text),
     (each) => (subcommand = each),
   );
-  for (const each of [command, ...command.commands]) watchRepeatedOptions(each, warn);
+  // Unlike the client, the server accepts them, because an operator's options follow those of a unit or an image.
+  for (const each of [command, ...command.commands])
+    watchRepeatedOptions(each, (name, earlier) =>
+      warn(`ignoring ${name} ${earlier}: only the last ${name} is used`),
+    );
   try {
     command.parse(args, { from: "user" });
   } catch (error) {

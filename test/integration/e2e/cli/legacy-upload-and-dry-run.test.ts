@@ -23,10 +23,10 @@ const upload = (...argv: readonly string[]) => rig.client(rig.signed("upload", .
 const target = (server: number, path: string) => `${rig.addressOf(server)}:${path}`;
 const dryRun = (...argv: readonly string[]) => rig.sync("--dry-run", ...argv);
 
-test("--dry-run warns about an unusable key but still succeeds", async () => {
+test("--dry-run fails for an unusable key, as the upload would", async () => {
   const argv = ["-i", rig.path("no-key"), "--replace", `${rig.configOf(1)}:/site/key`, rig.addressOf(1)];
   expect(await rig.client(["sync", "--dry-run", ...argv])).toMatchObject({
-    status: 0,
+    status: 2,
     stderr: expect.stringMatching(/warning: the upload would fail: .*no-key: no such file/),
   });
 });
@@ -44,7 +44,7 @@ test.concurrent.for([
     `${source}:${path}`,
     rig.addressOf(1),
   );
-  expect(result.status).toBe(0);
+  expect(result.status).toBe(3);
   expect(parseJsonRows(result)).toContainEqual(expect.objectContaining({ reason: "would_fail", cause }));
 });
 

@@ -151,7 +151,7 @@ test("with download-keys, an upload key cannot read and a download key cannot up
     runAs(team, "sync", "--dry-run", "--concise", "--replace", `${rig.path("source")}:/other/a`),
     runAs(team, "sync", "--dry-run", ...upload),
   ]);
-  expect([denied.status, hidden.status, allowed.status]).toEqual([0, 0, 0]);
+  expect([denied.status, hidden.status, allowed.status]).toEqual([3, 3, 0]);
   expect(parseJsonRows(denied)).toContainEqual(
     expect.objectContaining({ reason: "would_fail", cause: "signature_mismatch", path: "/secret/a" }),
   );

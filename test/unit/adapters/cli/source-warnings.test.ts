@@ -87,11 +87,15 @@ test("refuses to replace files with dangling links, and deploys their targets wi
   const args = ["--replace", `${source}:/site/model`, host];
   const refused = await rig.sync(...args);
   expect(refused).toMatchObject({ status: 1 });
-  expect(refused.stderr).toContain("leaves the source; use --copy-outside-links, replace each link");
-  expect(refused.stderr).toContain(
+  expect(refused.stderr).toContain("leaves the source (use --copy-outside-links, or replace each link");
+  const named = ["--exclude", "!model.bin", "--exclude", "!other.bin", ...args];
+  expect((await rig.sync(...named)).stderr).toContain(
     `error: "${source}" has only dangling symbolic links, but ${host}:/site/model has 2 files: nothing was uploaded; to deploy the targets of links that leave the source, make sure that they exist, and use --copy-outside-links; to upload it anyway, add --allow-empty`,
   );
-  expect((await rig.sync("--dry-run", ...args)).stdout).toContain("only dangling symbolic links");
+  expect(await rig.sync("--dry-run", ...named)).toMatchObject({
+    status: 1,
+    stdout: expect.stringContaining("only dangling symbolic links"),
+  });
   expect((await rig.sync("--dry-run", "--copy-outside-links", ...args)).stdout).toContain("1 file, 7 B");
   expect(deployedNames("model")).toEqual(["a", "b"]);
 
@@ -100,9 +104,9 @@ test("refuses to replace files with dangling links, and deploys their targets wi
   const audit = ["audit", "-d", "/site/model", "--local", source, "--copy-outside-links", host];
   expect(await rig.client(audit)).toMatchObject({ status: 0 });
 
-  expect(await rig.sync("--allow-empty", ...args)).toMatchObject({ status: 0 });
+  expect(await rig.sync("--allow-empty", ...named)).toMatchObject({ status: 0 });
   symlinkSync("../other", `${source}/other.bin`);
-  expect(await rig.sync(...args)).toMatchObject({ status: 0 });
+  expect(await rig.sync(...named)).toMatchObject({ status: 0 });
 });
 
 test("prompts at a terminal before replacing files with an empty source", async () => {

@@ -401,19 +401,23 @@ test.each(["already_exists", "dir_is_append_only", "signature_mismatch"])(
 );
 
 test.each([
-  ["ls -d /k/a --dir=/k/b n1", ['--dir "/k/a"']],
-  ["--port 1 ls -d /k/a -t 1s -t 2s --port 2 n1", ['--port "1"', '--deadline "1s"']],
-  ["put-file -d /k/a -f /f --source-file a -s b n1", ['--source "a"']],
-  ["sync --replace a:/k/a --canary 1 --canary 2 n1", ['--canary "1"']],
-  ["ls -d /k/a --proxy http://me:secret@one:1 --proxy http://two:1 n1", ['--proxy "...@one:1"']],
-  ["ls -d /k/a -d /k/a --json --json -i a -i b n1", []],
-  ["patch -d /k/a --remove /a --remove /b --put c:/c --exclude d --exclude e n1", []],
-])("`%s` is accepted, and warns that it ignores %j", async (line, ignored) => {
-  const parsed = await parse(...line.split(" "));
-  if (!parsed.ok || "text" in parsed.value) throw new Error(JSON.stringify(parsed));
-  expect(parsed.value.repeatedOptions ?? []).toEqual(
-    ignored.map((each) => `ignoring ${each}: only the last ${each.split(" ")[0]} is used`),
-  );
+  ["ls -d /k/a --dir=/k/b n1", "--dir"],
+  ["--port 1 ls -d /k/a -t 1s -t 2s --port 2 n1", "--port, --deadline"],
+  ["put-file -d /k/a -f /f --source-file a -s b n1", "--source"],
+  ["sync --replace a:/k/a --canary 1 --canary 2 n1", "--canary"],
+  ["ls -d /k/a --proxy http://me:secret@one:1 --proxy http://two:1 n1", "--proxy"],
+])("`%s` is refused for two values of %s", async (line, names) => {
+  expect(await parse(...line.split(" "))).toMatchObject({
+    code: "usage",
+    detail: expect.stringContaining(`only one value is allowed for ${names}:`),
+  });
+});
+
+test.each([
+  "ls -d /k/a -d /k/a --json --json -i a -i b n1",
+  "patch -d /k/a --remove /a --remove /b --put c:/c --exclude d --exclude e n1",
+])("`%s` is accepted, because it repeats only equal values, flags and lists", async (line) => {
+  expect(await parse(...line.split(" "))).toMatchObject({ ok: true });
 });
 
 test.each([

@@ -452,7 +452,7 @@ describe.each([
     [{ "a/link": "../a/./file", deep: "a/b", link: "deep/../../a" }, null],
     [{ link: "/etc/hostname", loop: "loop", absent: "nothing" }, null],
     [{ intended: "../shared", "link.tmp": "../shared" }, null],
-  ])("for the links %j, reports %j", async (links, expected) => {
+  ])("for the links %j, refuses %j", async (links, expected) => {
     const source = writeFileTree(join(base, "src"), {
       "a/file": "",
       "a/b/c": "",
@@ -461,23 +461,23 @@ describe.each([
     });
     for (const [path, target] of Object.entries(links))
       symlinkSync(target.replace("SOURCE", source), join(source, path));
-    await select(source, { exclude: ["*.tmp", "!intended"] });
-    const reported = lines.map((line) => /without their targets: (.*);/.exec(line)?.[1]);
-    expect(reported).toEqual(expected === null ? [] : [expected]);
+    const result = String(await select(source, { exclude: ["*.tmp", "!intended"] })).replaceAll(
+      `${base}/`,
+      "",
+    );
+    expect(/without their targets: (.*?) \(/.exec(result)?.[1] ?? null).toBe(expected);
   });
 
-  test("summarises many dangling links in one warning", async () => {
+  test("summarises many dangling links in one refusal", async () => {
     for (let at = 0; at < 100; at++) symlinkSync("../shared", join(base, `link${at}`));
-    await select(base);
-    expect(lines).toEqual([expect.stringMatching(/^[^"]*("[^"]*"[^"]*){5} \(100 in total\);/)]);
+    expect(await select(base)).toMatch(/^[^"]*("[^"]*"[^"]*){5} \(100 in total\)/);
   });
 });
 
 test("a link in a patch may point to another part of the version, but not out of it", async () => {
   symlinkSync("../index.html", join(base, "inside"));
   symlinkSync("../../index.html", join(base, "outside"));
-  await patched(base, {}, "/assets");
-  expect(lines).toEqual([expect.stringContaining('targets: "outside" leaves the source;')]);
+  expect(await patched(base, {}, "/assets")).toContain(`targets: "${base}/outside" leaves the source (`);
 });
 
 test("deploys no cluster directory from the root of a project, unless a pattern includes it", async () => {
