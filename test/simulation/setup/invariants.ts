@@ -208,7 +208,8 @@ const newestJobApplies: Invariant = (observation) => {
       observation.hosts.get(name)!.pending === "join" &&
       wanted.some((each) => observation.hosts.get(each)!.peers.includes(name)),
   );
-  if (names.join() !== [...wanted, ...companions].toSorted().join()) return [`the servers are ${names.join(", ")}`];
+  if (names.join() !== [...wanted, ...companions].toSorted().join())
+    return [`the servers are ${names.join(", ")}`];
   return names.flatMap((name) => {
     const { files, peers, isRunning } = run.hosts.get(name)!;
     return isRunning && isSameFiles(files, tree.source) && peers.toSorted().join() === names.join()

@@ -139,7 +139,7 @@ export class ClusterRig extends ServerProcesses {
   }
 
   #clientWords(words: readonly string[]): readonly string[] {
-    return [CLIENT_PROGRAM, "--port", String(this.port), ...words];
+    return [CLIENT_PROGRAM, ...(words.includes("--port") ? [] : ["--port", String(this.port)]), ...words];
   }
 
   sync(...args: readonly string[]): Promise<ProcessResult> {

@@ -37,7 +37,8 @@ function start(words: readonly string[], variables = {}) {
     CIRUELA_EDITOR: "sed -i s/put/edited/",
     ...variables,
   });
-  const args = [CLIENT_WITHOUT_KOFFI, "--port", String(rig.port), ...words];
+  const port = words.includes("--port") ? [] : ["--port", String(rig.port)];
+  const args = [CLIENT_WITHOUT_KOFFI, ...port, ...words];
   return spawn(process.execPath, args, { cwd: rig.directory, env });
 }
 

@@ -227,8 +227,8 @@ test("no command signs the files of a revoked key again unless it names the vers
   expect(parseJsonRows(statusJson)).toContainEqual(
     expect.objectContaining({ reason: "revoked_live", path: PATH, image: forged, key_comment: "mallory" }),
   );
-  expect(preview.status).toBe(0);
-  expect(preview.stderr).toMatch(/warning: the upload would fail: .*revoked_signer: /);
+  expect(preview.status).toBe(3);
+  expect(preview.stderr).toMatch(/error: the upload would fail: .*revoked_signer: /);
   expect(preview.stderr).toMatch(/: the upload would fail \(revoked_signer\); nothing was changed\n$/);
   expect(await run(PUT, "--old-image", forged)).toMatchObject({ status: 0 });
   expect((await run("status")).stderr).not.toContain("revoked");
