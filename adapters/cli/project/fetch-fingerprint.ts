@@ -35,7 +35,7 @@ export async function chooseFingerprint(
   const { resolve } = createStatusClient(access);
   const addresses = (await Promise.all(command.hosts.map(resolve))).flat();
   const sessions = await Promise.all(
-    addresses.map((each) => access.dialler?.open(each, undefined).catch(() => null)),
+    addresses.map(async (each) => access.dialler?.open(each, undefined).catch(() => null)),
   );
   closing.abort();
   if (isRefused) return errorResult("other_cluster", "");

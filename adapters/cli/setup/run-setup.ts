@@ -195,7 +195,7 @@ async function discover(session: Session, shells: RemoteShell[]): Promise<void> 
   const witnesses = machines.filter((each) => ours.includes(each));
   session.machines = machines;
   session.unreachable = await Promise.all(
-    unreachable.map((host) =>
+    unreachable.map(async (host) =>
       directory !== null && isRemoved(host) ? probeFromPeers(host, witnesses) : host,
     ),
   );

@@ -99,7 +99,7 @@ export function createClientDialler(trust: ClientTrustOptions): Dialler {
   const prover = createSessionProver(warn, trust.failed);
   const seenKeys = new Set<KeyId>();
   const presentedKeys = new Map<Address, KeyId>();
-  /** What each server that has rejected plaintext said about TLS. */
+  /** The TLS offer of each server that has rejected plaintext. */
   const tlsPolicies = new Map<Address, "required" | "optional">();
   /**
    * Servers that rejected an earlier proof. For them we sign with all of the user's keys, even those that need a

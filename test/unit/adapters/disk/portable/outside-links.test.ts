@@ -91,12 +91,10 @@ test("copies a workspace package with exclusions, and keeps the links that still
   expect(lines).toEqual([]);
 });
 
-test("keeps links without a target, and warns about them", async () => {
+test("refuses outside links without a target, and keeps those that a pattern names", async () => {
   createLinks({ "src/gone": "../nothing", "src/loop": "../loop", loop: "loop", "src/self": "self" });
-  expect(await listed("src")).toEqual(["/gone>../nothing", "/loop>../loop", "/self>self"]);
-  expect(lines).toEqual([
-    expect.stringMatching(/"src\/gone" leaves the source, "src\/loop" .*missing targets/),
-  ]);
+  expect(await listed("src")).toMatch(/gone" leaves the source, .*loop" .*missing targets/);
+  expect(await listed("src", "!gone", "!loop")).toEqual(["/gone>../nothing", "/loop>../loop", "/self>self"]);
 });
 
 test.each([
