@@ -85,12 +85,14 @@ function buildBlob(assets: ReadonlyMap<string, Uint8Array>): Buffer {
   }
 }
 
-/** Throws unless the server starts and loads its addon. */
+/** Throws unless the server starts and loads its addon. The default configuration has no cluster key, so it needs loopback. */
 function checkExecutable(file: string): void {
   const args = [
     "--check-config",
     "-c",
     "packaging/etc",
+    "--host",
+    "127.0.0.1",
     "--db-dir",
     "dist",
     "--override-machine-id",

@@ -16,7 +16,8 @@ import {
 import { removeCgroups } from "./systemd-sandbox.ts";
 
 const SCRIPT = join(import.meta.dirname, "nspawn-network.sh");
-const PACKAGES = "systemd,systemd-sysv,dbus,openssh-server,nginx-light,nftables,sudo,procps,adduser";
+const PACKAGES =
+  "systemd,systemd-sysv,dbus,openssh-server,nginx-light,nftables,sudo,procps,adduser,libatomic1";
 const MACHINES_MAX = 9;
 
 /** With `LAST_RELEASE=1`, the tests of `setup` continue on a cluster that the last release has set up. */

@@ -45,7 +45,7 @@ beforeAll(async () => {
     "-ec",
     `mkdir ${old}; git archive ${OLD_COMMIT} | tar -xC ${old}; cp -a node_modules ${old}`,
   ]);
-  await network.start("bookworm", ["libatomic1"]);
+  await network.start();
   for (const [age, cwd] of Object.entries({ new: ".", old })) {
     const file = execFileSync("npm", ["run", "--silent", "deb", "--", directory], { cwd, encoding: "utf8" });
     renameSync(file.trim(), join(home, `${age}.deb`));
