@@ -82,15 +82,14 @@ test("a client that loses its network frees its locks within two minutes", async
   const held = "! flock --nonblock /run/ciruela-setup.lock true";
   // The prompt keeps the client connected, and stopping it silences the connections without closing them.
   const lost = network.spawn(
-    `echo 'zone: a' >> ${DIRECTORY}/server.yaml; sleep 600 | script -qec 'ciruela setup' /dev/null`,
+    `echo 'zone: a' >> ${DIRECTORY}/server.yaml
+    sleep 600 | script -qec 'echo $$ > ~/setup.pid; exec ciruela setup' /dev/null`,
   );
   await until("setup asks", () => lost.log().includes("[y/n]"));
-  await network.succeed("pkill -STOP -x ssh; pkill -STOP -f 'main.js setu[p]'");
+  await network.succeed("kill -s STOP -- -$(cat ~/setup.pid)");
   await onEach([1, 2], `${held} || exit 1`);
   await onEach([1, 2, 3], "flock --wait 120 /run/ciruela-setup.lock true");
-  await network.succeed(
-    `pkill -KILL -x ssh; pkill -KILL -f 'main.js setu[p]'; sed -i /^zone/d ${DIRECTORY}/server.yaml`,
-  );
+  await network.succeed(`kill -s KILL -- -$(cat ~/setup.pid); sed -i /^zone/d ${DIRECTORY}/server.yaml`);
 });
 
 test("a backup of one server restores the cluster onto new machines", async () => {
