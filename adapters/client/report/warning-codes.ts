@@ -173,7 +173,7 @@ export const WARNING_REASONS = {
     "set the bit with `sync --executable` or `patch --set-exec`",
   ],
   unusable_key: [
-    "a dry run found a key problem that would make the upload fail",
+    "a dry run of the library found a key problem that would make the upload fail",
     "follow the advice in the message",
   ],
   undefined_key: [

@@ -94,7 +94,8 @@ export async function previewPromotion(
   const index = await buildIndex(build);
   for (const cluster of command.clusters) {
     const status = await previewUpload(command, upload, cluster, index, preview, reporter);
-    if (status !== EXIT.ok) return status;
+    // A promotion has no local source, so all of its failures have one status.
+    if (status !== EXIT.ok) return EXIT.upload;
   }
   return EXIT.ok;
 }
@@ -110,7 +111,7 @@ async function loadKeys(
   if (problems.length === 0) return { keys, isUnusable: false };
   const errors = await findKeyErrors(choice, process.env);
   for (const problem of errors)
-    printWarning(reporter, { reason: "unusable_key", message: `the upload would fail: ${problem}` });
+    reporter.error("would_fail", `the upload would fail: ${problem}`, { cause: "keys" });
   return { keys: [], isUnusable: errors.length > 0 };
 }
 

@@ -27,8 +27,18 @@ test("--dry-run fails for an unusable key, as the upload would", async () => {
   const argv = ["-i", rig.path("no-key"), "--replace", `${rig.configOf(1)}:/site/key`, rig.addressOf(1)];
   expect(await rig.client(["sync", "--dry-run", ...argv])).toMatchObject({
     status: 2,
-    stderr: expect.stringMatching(/warning: the upload would fail: .*no-key: no such file/),
+    stderr: expect.stringMatching(/error: the upload would fail: .*no-key: no such file/),
   });
+});
+
+test("`promote --dry-run` exits with the status of the promotion if it would empty the path", async () => {
+  const [host, none] = [rig.addressOf(1), writeFileTree(rig.path("none"), { ignored: "" })];
+  await rig.sync("--exclude", "ignored", "--replace", `${none}:/site/none`, host);
+  await rig.sync("--replace", `${source}:/site/full`, host);
+  for (const options of [["--dry-run"], []])
+    expect(
+      await rig.client(rig.signed("promote", ...options, "--from", "/site/none", "--to", "/site/full", host)),
+    ).toMatchObject({ status: 3, stderr: expect.stringContaining("--allow-empty") });
 });
 
 test.concurrent.for([
