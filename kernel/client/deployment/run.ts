@@ -170,7 +170,7 @@ function* planTargets(
   let expires = 0;
   for (const target of targets) {
     const view = views.get(target);
-    // A key that may only deploy cannot see the versions, so it could not keep the promise to roll back.
+    // A key that may only deploy cannot see the versions, so it could not roll back.
     if (rollbackOnFailure && view?.responding.length === 0 && view.silent.some(({ hidesPath }) => hidesPath))
       return refuse(target, { kind: "undo_unreadable" });
     if (view !== undefined && expiresMs !== null) {
