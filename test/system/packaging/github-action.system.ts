@@ -1,7 +1,16 @@
 /** Runs the steps of `action.yml` as a runner does, against a mock release server and a real cluster on loopback. */
 import { execFileSync } from "node:child_process";
 import { once } from "node:events";
-import { createReadStream, existsSync, mkdirSync, mkdtempSync, readFileSync, writeFileSync } from "node:fs";
+import {
+  createReadStream,
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readFileSync,
+  readdirSync,
+  rmSync,
+  writeFileSync,
+} from "node:fs";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { basename, dirname, join } from "node:path";
@@ -122,6 +131,23 @@ test("needs no input but the key", async () => {
   const result = await runAction("two", {});
   expect(result.status, result.stderr).toBe(0);
   expect(livePage()).toBe("two");
+});
+
+test.each([
+  [".npmrc", () => "//registry.example/:_authToken=secret\n"],
+  ["id_deploy", () => readFileSync(rig.keyFile, "utf8")],
+])("refuses a build with the secret %s", async (name, contentOf) => {
+  const file = rig.path(`project/build/${name}`);
+  writeFileSync(file, contentOf());
+  const { status, stderr } = await runAction("leaked", {}).finally(() => rmSync(file));
+  expect([status, stderr]).toEqual([1, expect.stringContaining(name)]);
+  expect(livePage()).not.toBe("leaked");
+});
+
+test("leaves out the .env file that the target excludes", async () => {
+  writeFileSync(rig.path("project/build/.env"), "TOKEN=1\n");
+  expect(await runAction("excluded", {})).toMatchObject({ status: 0 });
+  expect(readdirSync(`${rig.rootOf(2)}/current`)).toEqual(["index.html"]);
 });
 
 test.each<[string, () => Values, RegExp, Values?]>([
